@@ -192,18 +192,25 @@ CREATE INDEX operations_unresolved ON operations (tenant_id, updated_at, operati
     WHERE status = 'unresolved';
 
 CREATE TABLE order_checks (
-    tenant_id  TEXT COLLATE "C" NOT NULL,
-    order_id   TEXT COLLATE "C" NOT NULL,
-    ordered_at TIMESTAMP NOT NULL,
-    verdict    TEXT NOT NULL,
-    comparison TEXT,
-    checked_at TIMESTAMP,
-    due_at     TIMESTAMP,
+    tenant_id           TEXT COLLATE "C" NOT NULL,
+    order_id            TEXT COLLATE "C" NOT NULL,
+    ordered_at          TIMESTAMP NOT NULL,
+    verdict             TEXT NOT NULL,
+    comparison          TEXT,
+    checked_at          TIMESTAMP,
+    due_at              TIMESTAMP,
+    requested_at        TIMESTAMP,
+    failing_since       TIMESTAMP,
+    invoicing_waits_for TEXT,
     PRIMARY KEY (tenant_id, order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
 CREATE INDEX order_checks_by_verdict ON order_checks (tenant_id, verdict, ordered_at, order_id);
 CREATE INDEX order_checks_due ON order_checks (tenant_id, due_at)
     WHERE due_at IS NOT NULL;
+CREATE INDEX order_checks_requested ON order_checks (tenant_id, requested_at)
+    WHERE requested_at IS NOT NULL;
+CREATE INDEX order_checks_waiting ON order_checks (tenant_id, invoicing_waits_for)
+    WHERE invoicing_waits_for IS NOT NULL;
 
 CREATE TABLE order_lines (
     tenant_id TEXT COLLATE "C" NOT NULL,
@@ -255,6 +262,8 @@ CREATE TABLE orders (
     payment_status    TEXT,
     debt              BIGINT NOT NULL DEFAULT 0,
     booked_by_hand    TEXT,
+    reversals         TEXT,
+    last_state_number BIGINT NOT NULL DEFAULT 0,
     PRIMARY KEY (tenant_id, order_id),
     UNIQUE (tenant_id, channel, external_order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
@@ -339,6 +348,7 @@ CREATE TABLE refunds (
     document           TEXT NOT NULL,
     created_at         TIMESTAMP NOT NULL,
     split              TEXT,
+    withdrawn_at       TIMESTAMP,
     PRIMARY KEY (tenant_id, refund_id),
     UNIQUE (tenant_id, order_id, external_refund_id),
     FOREIGN KEY (tenant_id, order_id) REFERENCES orders(tenant_id, order_id)

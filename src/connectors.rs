@@ -34,11 +34,12 @@ pub fn driver(kind: &str) -> Option<Box<dyn Driver>> {
 
 /// What a tenant's ERP can do with an order after its export. Nothing, if there is no ERP yet.
 pub fn capabilities(db: &mut Db, tenant_id: &TenantId) -> Result<Capabilities, DbError> {
-    let driver =
-        connection::find(db, tenant_id, Destination::Erp)?.and_then(|erp| driver(&erp.kind));
-    Ok(driver
-        .map(|driver| driver.capabilities())
-        .unwrap_or_default())
+    let Some(erp) = connection::find(db, tenant_id, Destination::Erp)? else {
+        return Ok(Capabilities::default());
+    };
+
+    let capabilities = driver(&erp.kind).map(|driver| driver.capabilities(&erp.options));
+    Ok(capabilities.unwrap_or_default())
 }
 
 /// Whether a tenant's ERP gets the order's current ledger with each attempt.
@@ -51,7 +52,19 @@ pub fn follows_ledger(db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbError
 /// Whether the orders of this ERP are compared with its books.
 #[must_use]
 pub fn reports_books(erp: &connection::Connection) -> bool {
-    driver(&erp.kind).is_some_and(|driver| driver.reports_books())
+    driver(&erp.kind).is_some_and(|driver| driver.reports_books(&erp.options))
+}
+
+/// Whether this ERP lists its changes, and is polled for them.
+#[must_use]
+pub fn is_polled(erp: &connection::Connection) -> bool {
+    driver(&erp.kind).is_some_and(|driver| driver.is_polled())
+}
+
+/// Whether this ERP lists no changes, but reports a sale when it is asked about that sale.
+#[must_use]
+pub fn reports_on_request(erp: &connection::Connection) -> bool {
+    !is_polled(erp) && reports_books(erp)
 }
 
 /// The connectors of all supported shop platforms.

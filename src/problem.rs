@@ -127,6 +127,9 @@ catalogue! {
     OrderNotReplaceable: 409, No, Stored,
         "The order cannot be replaced",
         "Cancel the order, and create a new one with a different externalOrderId.";
+    NotSupportedByErp: 409, No, Stored,
+        "The ERP cannot be sent this change",
+        "Nothing has changed. Follow 'detail', or cancel the order and create a new one. An operator can check which messages the connection accepts.";
     OrderIdentityFixed: 409, No, Stored,
         "The channel and externalOrderId cannot change",
         "Send the order's existing channel and externalOrderId, or create a new order.";
@@ -160,24 +163,33 @@ catalogue! {
     DuplicateRefund: 409, No, Stored,
         "The order already has a refund with this externalRefundId",
         "No action is needed: see the refund in 'links'. A different refund needs a different externalRefundId.";
+    RefundAlreadyWithdrawn: 409, No, Stored,
+        "The refund is already withdrawn",
+        "No action is needed. To grant the refund after all, record it again with a different externalRefundId.";
     RefundTooHigh: 409, No, Stored,
         "Refunds would exceed the order's limit",
         "Check the amount against the limit in 'detail'. Then use a new idempotency key, because this response is stored.";
+    DuplicateReversal: 409, No, Stored,
+        "The order already has a reversal with this reference",
+        "No action is needed: see the order's history. A different reversal needs a different reference.";
+    ReversalTooHigh: 409, No, Stored,
+        "Reversals would exceed their payment",
+        "Check the amount against the limit in 'detail', and leave fees out. Then use a new idempotency key, because this response is stored.";
     DuplicateShipment: 409, No, Stored,
         "The order already has a shipment with this externalShipmentId",
         "No action is needed: see the shipment in 'links'. A different shipment needs a different externalShipmentId.";
     ShippedTooMuch: 409, No, Stored,
         "The shipment exceeds the open quantity",
         "Ship at most the open quantities in 'details'. Then use a new idempotency key, because this response is stored.";
-    RefundNotFound: 404, No, NotStored,
+    RefundNotFound: 404, No, Stored,
         "Refund not found",
-        "Check the refund id.";
+        "Check the refund id. A corrected command needs a new idempotency key.";
     ShipmentNotFound: 404, No, Stored,
         "Shipment not found",
         "Check the shipment id. A corrected command needs a new idempotency key.";
-    PaymentNotFound: 404, No, NotStored,
+    PaymentNotFound: 404, No, Stored,
         "Payment not found",
-        "Check the payment id.";
+        "Check the payment id. A corrected command needs a new idempotency key.";
     SkuNotFound: 404, No, NotStored,
         "SKU not found",
         "Check the SKU and its percent-encoding. PUT /v1/stock/{sku} creates it.";

@@ -16,6 +16,8 @@ pub(super) struct BalanceView {
     total: Option<String>,
     /// The sum of the payments, including one that an operator has booked by hand.
     paid: String,
+    /// The sum of the reversals, such as chargebacks. They never lower `paid`.
+    reversed: String,
     /// The sum of the refunds, including those booked by hand: `repaid` + `credited`.
     refunded: String,
     /// The part of `refunded` that returned money which was no longer due, after the order was
@@ -25,22 +27,27 @@ pub(super) struct BalanceView {
     credited: String,
     /// The part of `credited` that moved no money, because it had not been paid.
     waived: String,
+    /// The part of `refunded` whose money has not gone back, because its `returnedVia` is `none`.
+    unreturned: String,
+    /// What the customer has paid and not got back: `paid` - `reversed` - (`refunded` - `waived` -
+    /// `unreturned`). It can be negative.
+    net_paid: String,
     /// What the ERP must have invoiced in the end: `total` - `credited`, or 0 if the order is
     /// cancelled. Otherwise `null` without a total.
     #[schema(required)]
     net_sale: Option<String>,
     /// Positive: the shop owes this to the customer. Negative: the customer has yet to pay it. It is
-    /// `paid` - (`refunded` - `waived`) - `netSale`, or `null` without a `netSale`.
+    /// `netPaid` - `netSale`, or `null` without a `netSale`.
     #[schema(required)]
     owed: Option<String>,
-    /// `unpaid`, `nothing_to_pay`, `partly_paid`, `paid`, `payment_due` (paid in full, then raised),
-    /// `refund_due`, `partly_refunded` or `refunded`. Later versions may add values.
+    /// `unpaid`, `nothing_to_pay`, `partly_paid`, `paid`, `payment_due` (paid in full and then raised,
+    /// or reversed), `refund_due`, `partly_refunded` or `refunded`. Later versions may add values.
     payment_status: &'static str,
     /// Whether open goods may leave now.
     may_ship: bool,
     /// Why they may not, or `null`: `cancelled` (also if that was only attempted, or the order was
-    /// abandoned), `refunded` (in full), `awaiting_payment`, `underpaid` (paid in full, then raised)
-    /// or `on_hold` (in the shop, after its payment). Later versions may add values.
+    /// abandoned), `refunded` (in full), `awaiting_payment`, `underpaid` (paid in full, then raised),
+    /// `payment_reversed` or `on_hold` (in the shop, after its payment). Later versions may add values.
     #[schema(required)]
     stop_reason: Option<&'static str>,
     /// The product lines, in the order of `items`.
@@ -65,7 +72,8 @@ struct GoodsView {
     returned: String,
     /// What is still to ship. 0 once the order is cancelled, or its `fulfilment` is `shipped`.
     open: String,
-    /// Whether a refund was taken off `open`, although it could have meant a shipped piece.
+    /// Whether a refund has lowered `open`, although it could have meant a shipped piece. The issue
+    /// `refunded_goods_unclear` then asks, and its answer makes this `false`.
     assumed_unshipped: bool,
 }
 
@@ -85,10 +93,13 @@ impl BalanceView {
         BalanceView {
             total: balance.total.map(decimal),
             paid: decimal(balance.paid),
+            reversed: decimal(balance.reversed),
             refunded: decimal(balance.refunded),
             repaid: decimal(balance.repaid),
             credited: decimal(balance.credited()),
             waived: decimal(balance.waived),
+            unreturned: decimal(balance.unreturned),
+            net_paid: decimal(balance.net_paid()),
             net_sale: balance.net_sale().map(decimal),
             owed: balance.owed().map(decimal),
             payment_status: ledger.payment_status().as_str(),
@@ -108,10 +119,13 @@ pub(super) fn example() -> Value {
     json!({
         "total": "39.9",
         "paid": "0",
+        "reversed": "0",
         "refunded": "0",
         "repaid": "0",
         "credited": "0",
         "waived": "0",
+        "unreturned": "0",
+        "netPaid": "0",
         "netSale": "39.9",
         "owed": "-39.9",
         "paymentStatus": "unpaid",

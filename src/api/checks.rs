@@ -2,10 +2,11 @@
 //! without the order's `ETag`.
 
 use actix_web::HttpResponse;
-use model::comparison::Comparison;
+use model::comparison::{Comparison, Figure};
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
+use utoipa::openapi::ArrayBuilder;
 
 use super::annotations::errors::error_responses;
 use super::annotations::examples::{ORDER_ID, ORDER_PATH, TIMESTAMP};
@@ -23,8 +24,11 @@ use crate::store::order_check::Verdict;
 
 /// Compare an order with the ERP
 ///
-/// Returns both sides' figures at the last check: totals, invoices, credit notes, goods and net
+/// Returns both sides' figures at the last check: totals, invoices, credit notes, tax, goods and net
 /// paid. The request does not contact the ERP.
+///
+/// The verdict is only about the figures in `covers`. Fees of payment providers, bank statements,
+/// dunning and tax returns are never checked.
 ///
 /// `comparison` is absent before the first check, and out of date while `verdict` is `not_checked`.
 #[utoipa::path(
@@ -58,6 +62,10 @@ struct CheckView {
     verdict: &'static str,
     #[schema(schema_with = CHECKING)]
     checking: &'static str,
+    #[schema(schema_with = COVERS)]
+    covers: Vec<&'static str>,
+    #[schema(schema_with = NOT_CHECKED)]
+    not_checked: Vec<&'static str>,
     /// When the ERP had these figures, in UTC.
     #[schema(required, format = DateTime)]
     checked_at: Option<String>,
@@ -79,7 +87,20 @@ const CHECKING: SchemaFn = || {
         of ERP does not report its books.";
     one_of(Checking::TEXTS, doc)
 };
+const COVERS: fn() -> ArrayBuilder = || figures("The figures that were compared.");
+const NOT_CHECKED: fn() -> ArrayBuilder = || {
+    figures(
+        "The figures that were not compared, because the order or the ERP does not state them. Tax \
+         is compared only once nothing is left to invoice.",
+    )
+};
 const LINKS: SchemaFn = || schemas::links(&["self", "order"]);
+
+fn figures(doc: &str) -> ArrayBuilder {
+    ArrayBuilder::new()
+        .items(schemas::open_enum(Figure::TEXTS, "A figure."))
+        .description(Some(doc))
+}
 
 struct CheckSchema;
 impl_schema!(CheckSchema, "OrderCheck", |components| {
@@ -92,10 +113,22 @@ fn find(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<
     }
     let (check, checking) = verdicts::of_order(db, tenant_id, order_id)?;
     let path = order_path(order_id);
+
+    let mut covers = Vec::new();
+    let mut not_checked = Vec::new();
+    for figure in Figure::ALL {
+        match &check.comparison {
+            Some(comparison) if comparison.covers(*figure) => covers.push(figure.as_str()),
+            _ => not_checked.push(figure.as_str()),
+        }
+    }
+
     Ok(Some(to_json(&CheckView {
         order_id: order_id.to_string(),
         verdict: check.verdict.as_str(),
         checking: checking.as_str(),
+        covers,
+        not_checked,
         checked_at: check.checked_at.map(db::rfc3339),
         comparison: check.comparison.as_ref().map(Body::to_json),
         links: Links::default()
@@ -111,10 +144,15 @@ fn example() -> Value {
         "orderId": ORDER_ID,
         "verdict": "differs",
         "checking": "running",
+        "covers": ["net_sale", "tax", "net_paid", "goods"],
+        "notChecked": [],
         "checkedAt": TIMESTAMP,
         "comparison": {
             "shopNetSale": "39.9",
             "erpNetSale": "35.91",
+            "shopTax": "6.37",
+            "erpTax": "5.73",
+            "taxes": [{"rate": "19", "shop": "6.37", "erp": "5.73"}],
             "shopNetPaid": "39.9",
             "erpNetPaid": "39.9",
             "books": {"total": "35.91", "toInvoice": "0", "reversed": "0", "documents": [invoice]},

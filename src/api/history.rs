@@ -1,6 +1,7 @@
 //! The history of an order, for support and audits.
 
 use actix_web::HttpResponse;
+use model::ledger::ReversalEntry;
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
@@ -25,11 +26,11 @@ use crate::store::shipment::Shipment;
 
 /// Get the history of an order
 ///
-/// Lists, oldest first, the commands of all clients, payments, refunds, shipments, emails, delivery
-/// attempts and operator decisions.
+/// Lists, oldest first, the commands of all clients, payments, reversals, refunds, shipments,
+/// emails, delivery attempts and operator decisions.
 ///
-/// Payments, refunds and shipments are kept permanently. The other events are kept for as long as
-/// their operation's idempotency key is retained. At most the newest 500 commands and the newest
+/// Payments, reversals, refunds and shipments are kept permanently. The other events are kept for
+/// as long as their operation's idempotency key is retained. At most the newest 500 commands and the newest
 /// 500 payments are listed.
 #[utoipa::path(
     get,
@@ -102,6 +103,9 @@ struct EventView {
     payment: Option<PaymentView>,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
+    reversal: Option<ReversalView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
     refund: Option<RefundView>,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -146,6 +150,37 @@ struct PaymentView {
     /// The payment provider's reference.
     #[schema(required)]
     reference: Option<String>,
+}
+
+/// A recorded reversal of a payment, such as a chargeback.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+#[schema(as = ReversalEvent)]
+struct ReversalView {
+    /// The payment id, or `null` for a payment that an operator has booked by hand.
+    #[schema(required)]
+    payment_id: Option<String>,
+    /// The reversal's own reference.
+    reference: String,
+    #[schema(schema_with = REVERSED)]
+    amount: String,
+    /// ISO 4217.
+    currency: String,
+    /// Why the payment was reversed.
+    #[schema(required)]
+    reason: Option<String>,
+}
+
+impl ReversalView {
+    fn new(entry: ReversalEntry, currency: String) -> ReversalView {
+        ReversalView {
+            payment_id: entry.payment_id,
+            reference: entry.reversal.reference,
+            amount: entry.reversal.amount.normalize().to_string(),
+            currency,
+            reason: entry.reversal.reason,
+        }
+    }
 }
 
 /// A recorded refund.
@@ -235,6 +270,7 @@ struct DecisionView {
 const STATUS: SchemaFn = || one_of(Status::TEXTS, "The current status.");
 const MAIL_STATUS: SchemaFn = || one_of(mail::Status::TEXTS, "The current status.");
 const AMOUNT: SchemaFn = || schemas::decimal_text("The amount paid.");
+const REVERSED: SchemaFn = || schemas::decimal_text("The amount taken back.");
 const REFUNDED: SchemaFn = || schemas::decimal_text("The amount refunded.");
 
 impl From<HistoryEvent> for EventView {
@@ -287,6 +323,15 @@ impl From<HistoryEvent> for EventView {
                     ..view
                 }
             }
+            EventData::Reversal {
+                client_id,
+                entry,
+                currency,
+            } => EventView {
+                by: Some(client_id),
+                reversal: Some(ReversalView::new(entry, currency)),
+                ..view
+            },
             EventData::Refund {
                 refund_id,
                 client_id,

@@ -27,7 +27,7 @@ use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::response::operation_path;
 use crate::issues::dead_letters::{DeadLetter, Reason};
-use crate::issues::{self, ShopIssues};
+use crate::issues::{self, Issue, ShopIssues};
 use crate::on_db;
 use crate::problem::Links;
 use crate::store::connection::outcome::Outcome;
@@ -72,6 +72,7 @@ pub async fn list_issues(reader: Reader) -> Result<HttpResponse, ApiError> {
 /// - `take`: create the order as the shop has it, when it was unclear whether the purchase was
 ///   completed.
 /// - `done`: close the issue, because it was handled manually.
+/// - `answer`: answer one of the entry's `questions`. Nothing else closes a question.
 #[utoipa::path(
     post,
     path = "/v1/deliveries/{deliveryId}/resolve",
@@ -87,6 +88,7 @@ pub async fn list_issues(reader: Reader) -> Result<HttpResponse, ApiError> {
             )),
             ("2-again" = (summary = "Again", value = json!({"outcome": "again"}))),
             ("3-take" = (summary = "Take", value = json!({"outcome": "take"}))),
+            ("4-answer" = (summary = "Answer", value = json!({"outcome": "answer", "answer": "bank"}))),
         ),
     ),
     responses(
@@ -190,6 +192,34 @@ struct ShopEventView {
     /// The URL of the order in the shop's admin.
     #[schema(required)]
     shop_link: Option<String>,
+    /// What the service asks about the order. Usually empty.
+    questions: Vec<QuestionView>,
+}
+
+/// Something that the service cannot know, and asks an operator.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Question)]
+struct QuestionView {
+    /// The issue code, such as `refund_return_unknown`. More may be added.
+    code: &'static str,
+    /// What the question is about, such as a refund id. It tells questions with one code apart.
+    subject: String,
+    /// The question.
+    detail: String,
+    /// The possible values of `answer`.
+    answers: Vec<&'static str>,
+}
+
+impl QuestionView {
+    fn of(question: &Issue) -> QuestionView {
+        let answers = question.code.answers().iter();
+        QuestionView {
+            code: question.code.as_str(),
+            subject: question.subject.clone(),
+            detail: question.text(),
+            answers: answers.map(|answer| answer.as_str()).collect(),
+        }
+    }
 }
 
 const REASON: SchemaFn = || {
@@ -262,6 +292,7 @@ fn view_shop_event(entry: ShopIssues) -> ShopEventView {
         since: db::rfc3339(entry.since),
         code: entry.code().as_str(),
         detail: entry.text(),
+        questions: entry.questions().map(QuestionView::of).collect(),
         delivery_id: entry.issue_id,
         channel: entry.channel,
         external_order_id: entry.external_order_id,
@@ -350,11 +381,12 @@ fn page_example() -> Value {
             "channel": "woocommerce/sk",
             "externalOrderId": "1042",
             "orderId": ORDER_ID,
-            "detail": "The shop has a refund (5.00 EUR) that was not sent. Make sure that the ERP has a credit note for it.",
+            "detail": "The shop has a refund (5.00 EUR) that was not sent. Book it in the ERP by hand, unless the ERP has it.",
             "externalOrderNumber": "2026-1042",
             "customer": "Jana Vzorová",
             "amount": "38.93 EUR",
             "shopLink": "https://shop.example/wp-admin/post.php?post=1042&action=edit",
+            "questions": [],
         }],
     })
 }

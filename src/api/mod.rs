@@ -3,6 +3,8 @@
 
 mod annotations;
 mod balance;
+mod cancellations;
+mod check_requests;
 mod checks;
 mod connections;
 mod docs;

@@ -12,8 +12,8 @@ use super::annotations::headers::{self, ResponseHeader};
 use super::annotations::schemas::Schemas;
 use super::policy::{self, Policy};
 use super::{
-    checks, connections, health, history, issues, messages, operations, orders, payments, refunds,
-    reservations, shipments, shops, stock,
+    cancellations, check_requests, checks, connections, health, history, issues, messages,
+    operations, orders, payments, refunds, reservations, shipments, shops, stock,
 };
 use crate::commands::{SPECS, Spec};
 use crate::config::Config;
@@ -33,21 +33,32 @@ mod webhooks;
         orders::put_order,
         orders::get_order,
         orders::cancel_order,
+        orders::hold_order,
+        orders::release_order,
+        orders::reopen_order,
+        orders::fulfil_order,
         history::get_order_history,
         checks::get_order_check,
+        check_requests::request_checks,
+        cancellations::create_cancellation,
         operations::list_operations,
         operations::get_operation,
         operations::retry_operation,
         operations::resolve_operation,
         payments::create_payment,
         payments::get_payment,
+        payments::reverse_payment,
         refunds::create_refund,
         refunds::get_refund,
+        refunds::withdraw_refund,
+        refunds::return_refund,
         shipments::create_shipment,
+        shipments::track_shipment,
         shipments::put_shipment,
         shipments::get_shipment,
         stock::put_stock,
         stock::get_stock,
+        stock::put_stock_levels,
         stock::list_stock,
         reservations::create_reservation,
         reservations::get_reservation,
@@ -64,7 +75,7 @@ mod webhooks;
         serve::get_spec,
     ),
     tags(
-        (name = "orders", description = "Create, replace, cancel and read orders."),
+        (name = "orders", description = "Create, edit, hold, cancel, reopen and read orders."),
         (name = "operations", description = "Track commands, and resolve those that need attention."),
         (name = "payments", description = "Payments received for an order."),
         (name = "refunds", description = "Money returned to the customer."),
@@ -117,6 +128,7 @@ pub fn spec(config: &Config) -> Value {
         document_idempotency(operation, command, &ttl);
         document_successes(operation, &reads);
     }
+    declare_ids_of_in_progress(&mut spec, &reads);
     let shared_parameters = spec["components"]["parameters"].clone();
     for operation in values_mut(&mut spec["paths"]).flat_map(values_mut) {
         document_common_parts(operation, &shared_parameters);
@@ -212,6 +224,21 @@ fn document_successes(operation: &mut Value, reads: &[(String, String)]) {
                 let parameters = json!({ parameter: format!("$response.body#/{parameter}") });
                 response["links"][read] = json!({ "operationId": read, "parameters": parameters });
             }
+        }
+    }
+}
+
+/// Declares the id of each resource as an optional field of the 202. A generated client has one type
+/// for all 2xx responses, and could otherwise not read `orderId` from a 201 either.
+fn declare_ids_of_in_progress(spec: &mut Value, reads: &[(String, String)]) {
+    let fields = &mut spec["components"]["schemas"]["InProgress"]["properties"];
+
+    for (id_field, _) in reads {
+        if fields.get(id_field).is_none() {
+            fields[id_field] = json!({
+                "type": "string",
+                "description": "Absent from a 202. The response to a committed command has it.",
+            });
         }
     }
 }

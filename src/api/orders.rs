@@ -1,6 +1,6 @@
-//! Orders: create, replace, cancel, read and list.
+//! Orders: create, edit, cancel, hold, release, reopen, fulfil, read and list.
 //!
-//! The first three are idempotent commands. A retry with the same `Idempotency-Key` and payload
+//! All but the last two are idempotent commands. A retry with the same `Idempotency-Key` and payload
 //! replays the stored response for the key's TTL (7 days by default). The same key with a different
 //! payload returns 409.
 
@@ -36,7 +36,10 @@ use crate::api::search::{self, Filter, Keys};
 use crate::body::Body;
 use crate::commands::cancel_order::CancelOrder;
 use crate::commands::create_order::CreateOrder;
+use crate::commands::fulfil_order::FulfilOrder;
+use crate::commands::hold_order::{HoldOrder, ReleaseOrder};
 use crate::commands::put_order::PutOrder;
+use crate::commands::reopen_order::ReopenOrder;
 use crate::db::schema::orders;
 use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
@@ -91,24 +94,34 @@ pub async fn create_order(
     request.submit(&app).await
 }
 
-/// Create or replace an order with your own id
+/// Edit an order, or create one with your own id
 ///
-/// The request needs one precondition, or it gets 428:
+/// The body is the whole order. The request needs one precondition, or it gets 428:
 ///
 /// - `If-None-Match: *` creates the order. The id must match `[A-Za-z0-9][A-Za-z0-9._-]{0,63}` and
 ///   must not start with `ord_`.
-/// - `If-Match` with the order's `ETag` replaces it. That is possible until it is first sent to the
-///   ERP, and after the ERP has rejected it. A rejected order is sent again even if it is
-///   unchanged.
+/// - `If-Match` with the order's `ETag`, or with `*`, edits it. A stale `ETag` returns 412, unless
+///   the order already has this content and was not rejected (200; RFC 9110, section 13.1.1).
 ///
-/// `channel` and `externalOrderId` cannot change. A stale `If-Match` returns 412, unless the order
-/// already has this content and was not rejected (200; RFC 9110, section 13.1.1).
+/// What an edit does depends on how far the order has come:
 ///
-/// The total of a paid order may change; `balance.owed` then shows the difference. An order that
-/// has shipped, or that an operator has abandoned, cannot be replaced.
+/// - **Not sent yet, or rejected by the ERP:** the order is replaced, and exported with its new
+///   content. A rejected order is sent again even if it is unchanged.
+/// - **In the ERP, or being sent:** the order is amended, and the change is queued behind its other
+///   messages. `links.operation` succeeds once the ERP has applied it. If the ERP rejects it, the
+///   operation fails with `RefusedByErp`, the order keeps its new content, and an issue is raised.
+/// - **Otherwise** the response is 409 `OrderNotReplaceable`, and nothing changes: the connection
+///   accepts no amendments, the export needs an operator, or the order is cancelled or abandoned.
 ///
-/// For one TTL after a restore from backup, an order that is queued for the ERP cannot be replaced,
-/// because the ERP may already have it.
+/// `channel` and `externalOrderId` cannot change, and an amendment cannot change the currency. Give
+/// every line a `lineId` and keep it, but give a line for another product a new one. An amendment
+/// that adds `payment.holdUntilPaid` to an unpaid order is rejected: hold the order instead.
+///
+/// The total of a paid order may change; `balance.owed` then shows the difference. If the customer
+/// now owes money, the goods wait for it.
+///
+/// For one TTL after a restore from backup, an order that is queued for the ERP counts as being
+/// sent, because the ERP may already have it.
 #[utoipa::path(
     put,
     path = "/v1/orders/{orderId}",
@@ -133,7 +146,7 @@ pub async fn create_order(
         (status = 201, description = "Order created.", body = OrderSaved, example = accepted_example),
         (
             status = 200,
-            description = "Order replaced, or already up to date.",
+            description = "Order replaced or amended, or already up to date.",
             body = OrderSaved,
             example = accepted_example,
         ),
@@ -177,6 +190,113 @@ pub async fn put_order(
 pub async fn cancel_order(
     app: Data<AppState>,
     request: Idempotent<CancelOrder>,
+) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
+
+/// Hold an order
+///
+/// Stops the goods that have not left, for example during a fraud check, until the order is
+/// released. `links.operation` succeeds once the ERP has stopped them, and fails with
+/// `RefusedByErp` if that is too late. The order has the issue `goods_stopped` meanwhile.
+///
+/// An order that is already on hold stays so. If the connection to the ERP accepts no holds, the
+/// response is 409 `NotSupportedByErp`, because the goods would ship.
+#[utoipa::path(
+    post,
+    path = "/v1/orders/{orderId}/hold",
+    operation_id = "ordersHold",
+    tag = "orders",
+    params(("orderId" = String, Path, description = "The order id."), IdempotencyHeaders),
+    request_body(content = HoldOrder, example = json!({})),
+    responses(
+        (status = 200, description = "Order on hold.", body = OrderHeld, example = confirmed_example),
+        HoldOrderErrors,
+    ),
+    security(("apiKey" = ["orders:write"])),
+)]
+pub async fn hold_order(
+    app: Data<AppState>,
+    request: Idempotent<HoldOrder>,
+) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
+
+/// Release an order
+///
+/// Ends the order's hold. Its goods ship unless they wait for another reason, such as a payment.
+/// `links.operation` succeeds once the ERP knows. An order that is not on hold stays as it is.
+#[utoipa::path(
+    post,
+    path = "/v1/orders/{orderId}/release",
+    operation_id = "ordersRelease",
+    tag = "orders",
+    params(("orderId" = String, Path, description = "The order id."), IdempotencyHeaders),
+    request_body(content = ReleaseOrder, example = json!({})),
+    responses(
+        (status = 200, description = "Order no longer on hold.", body = OrderReleased, example = confirmed_example),
+        ReleaseOrderErrors,
+    ),
+    security(("apiKey" = ["orders:write"])),
+)]
+pub async fn release_order(
+    app: Data<AppState>,
+    request: Idempotent<ReleaseOrder>,
+) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
+
+/// Reopen an order
+///
+/// Takes a cancellation back, also one that the ERP has declined. The ERP reopens its sale under the
+/// same reference, and an order that never reached the ERP is exported now. `links.operation`
+/// succeeds once the ERP has done so. Released reservations stay released.
+///
+/// The response is 409 `OrderClosed` if the order is not cancelled, is still `cancelling`, or is
+/// fully refunded. It is 409 `NotSupportedByErp` if the connection to the ERP cannot reopen a sale.
+#[utoipa::path(
+    post,
+    path = "/v1/orders/{orderId}/reopen",
+    operation_id = "ordersReopen",
+    tag = "orders",
+    params(("orderId" = String, Path, description = "The order id."), IdempotencyHeaders),
+    request_body(content = ReopenOrder, example = json!({})),
+    responses(
+        (status = 200, description = "Order active again.", body = OrderReopened, example = confirmed_example),
+        ReopenOrderErrors,
+    ),
+    security(("apiKey" = ["orders:write"])),
+)]
+pub async fn reopen_order(
+    app: Data<AppState>,
+    request: Idempotent<ReopenOrder>,
+) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
+
+/// Report that nothing is left to ship
+///
+/// Sets `fulfilment` to `shipped` without a shipment, and notifies the shop. This is for an order of
+/// virtual products, or one that the warehouse has finished with less than was ordered.
+///
+/// It reports what has happened in the ERP, so the ERP gets no message. To stop goods, edit, hold or
+/// cancel the order.
+#[utoipa::path(
+    post,
+    path = "/v1/orders/{orderId}/fulfil",
+    operation_id = "ordersFulfil",
+    tag = "orders",
+    params(("orderId" = String, Path, description = "The order id."), IdempotencyHeaders),
+    request_body(content = FulfilOrder, example = json!({})),
+    responses(
+        (status = 200, description = "Order fulfilled.", body = OrderFulfilled, example = confirmed_example),
+        FulfilOrderErrors,
+    ),
+    security(("apiKey" = ["orders:write"])),
+)]
+pub async fn fulfil_order(
+    app: Data<AppState>,
+    request: Idempotent<FulfilOrder>,
 ) -> Result<CommandResponse, ApiError> {
     request.submit(&app).await
 }
@@ -293,15 +413,23 @@ command_schemas! {
     CreateOrder => OrderAccepted("orderId");
     PutOrder => OrderSaved("orderId");
     CancelOrder => CancellationAccepted("orderId");
+    HoldOrder => OrderHeld("orderId");
+    ReleaseOrder => OrderReleased("orderId");
+    ReopenOrder => OrderReopened("orderId");
+    FulfilOrder => OrderFulfilled("orderId");
 }
 
 error_responses! {
     CreateOrderErrors = Command + [DuplicateOrder];
     PutOrderErrors = Command + [
         PreconditionRequired, PreconditionFailed, DuplicateOrder, OrderIdentityFixed, OrderNotReplaceable, OrderClosed,
-        CurrencyMismatch,
+        CurrencyMismatch, NotSupportedByErp,
     ];
     CancelOrderErrors = Command + [OrderNotFound, OrderAlreadyCancelled, OrderNotCancellable];
+    HoldOrderErrors = Command + [OrderNotFound, OrderClosed, NotSupportedByErp];
+    ReleaseOrderErrors = Command + [OrderNotFound, OrderClosed];
+    ReopenOrderErrors = Command + [OrderNotFound, OrderClosed, NotSupportedByErp];
+    FulfilOrderErrors = Command + [OrderNotFound, OrderClosed];
     GetOrderErrors = Read + [Forbidden, MalformedRequest, OrderNotFound];
     ListOrdersErrors = Read + [Forbidden, InvalidParameter];
 }
@@ -590,6 +718,10 @@ fn entries(db: &mut Db, tenant_id: &TenantId, ids: &[OrderId]) -> Result<Vec<Ord
 
 fn accepted_example() -> Value {
     examples::command_result("accepted", "orderId", ORDER_ID, ORDER_PATH)
+}
+
+fn confirmed_example() -> Value {
+    examples::command_result("confirmed", "orderId", ORDER_ID, ORDER_PATH)
 }
 
 fn entry_example() -> Value {

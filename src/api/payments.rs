@@ -1,4 +1,4 @@
-//! Payments: record and read.
+//! Payments: record, reverse and read.
 
 use actix_web::HttpResponse;
 use actix_web::web::Data;
@@ -18,6 +18,7 @@ use super::http::reader::Reader;
 use super::state::AppState;
 use crate::body::Body;
 use crate::commands::create_payment::{CreatePayment, payment_path};
+use crate::commands::reverse_payment::ReversePayment;
 use crate::db::{self, DbError};
 use crate::idempotency::response::operation_path;
 use crate::json::Json;
@@ -65,9 +66,50 @@ pub async fn create_payment(
     request.submit(&app).await
 }
 
+/// Reverse a payment
+///
+/// Records a chargeback, a bounced direct debit, or that the payment was recorded by mistake. An
+/// order in any status accepts reversals.
+///
+/// The amount is added to `reversed` in the order's `balance`, and `paid` stays as it is. The
+/// customer owes that money again, and goods that have not left wait. If the money comes after all,
+/// record it as a further payment, with a new `reference`.
+///
+/// The service books nothing for a reversal. A webhook ERP that accepts `payment.reversed` is told.
+///
+/// `reference` is permanently unique per order, whatever the idempotency key (`DuplicateReversal`).
+/// The reversals of a payment cannot exceed it, and an order can have 100 (`ReversalTooHigh`).
+#[utoipa::path(
+    post,
+    path = "/v1/payments/{paymentId}/reverse",
+    operation_id = "paymentsReverse",
+    tag = "payments",
+    params(("paymentId" = String, Path, description = "The payment id."), IdempotencyHeaders),
+    request_body(
+        content = ReversePayment,
+        example = json!({
+            "reference": "dp_1QK9",
+            "amount": "39.90",
+            "reason": "Chargeback",
+            "reversedAt": "2026-04-11T09:30:00Z",
+        }),
+    ),
+    responses(
+        (status = 200, description = "Reversal recorded.", body = ReversalRecorded, example = reversed_example),
+        ReversePaymentErrors,
+    ),
+    security(("apiKey" = ["payments:write"])),
+)]
+pub async fn reverse_payment(
+    app: Data<AppState>,
+    request: Idempotent<ReversePayment>,
+) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
+
 /// Get a payment
 ///
-/// Returns the payment in normalized form.
+/// Returns the payment in normalized form. The order's history lists its reversals.
 #[utoipa::path(
     get,
     path = "/v1/payments/{paymentId}",
@@ -110,10 +152,12 @@ pub async fn get_payment(reader: Reader) -> Result<HttpResponse, ApiError> {
 
 command_schemas! {
     CreatePayment => PaymentRecorded("paymentId");
+    ReversePayment => ReversalRecorded("paymentId");
 }
 
 error_responses! {
     CreatePaymentErrors = Command + [OrderNotFound, OrderClosed, DuplicatePayment, CurrencyMismatch, Overpayment];
+    ReversePaymentErrors = Command + [PaymentNotFound, DuplicateReversal, ReversalTooHigh];
     GetPaymentErrors = Read + [Forbidden, MalformedRequest, PaymentNotFound];
 }
 
@@ -153,6 +197,11 @@ fn result_example() -> Value {
         EXAMPLE_ID,
         &payment_path(EXAMPLE_ID),
     )
+}
+
+fn reversed_example() -> Value {
+    let path = payment_path(EXAMPLE_ID);
+    command_result("reversed", "paymentId", EXAMPLE_ID, &path)
 }
 
 fn payment_example() -> Value {

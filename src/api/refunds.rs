@@ -22,6 +22,8 @@ use super::http::reader::Reader;
 use super::state::AppState;
 use crate::body::Body;
 use crate::commands::create_refund::{CreateRefund, refund_path};
+use crate::commands::return_refund::ReturnRefund;
+use crate::commands::withdraw_refund::WithdrawRefund;
 use crate::db::{self, Db, DbError};
 use crate::id::TenantId;
 use crate::idempotency::response::operation_path;
@@ -87,6 +89,66 @@ pub async fn create_refund(
     request.submit(&app).await
 }
 
+/// Say how a refund's money went back
+///
+/// Sets the refund's `returnedVia`, and can correct an earlier value. What the refund credits stays
+/// as it is.
+///
+/// - `gateway`, `dashboard`: the payment provider has returned it. A connection that pays refunds
+///   out books it in the journal of the payment.
+/// - `bank`: staff book the payout.
+/// - `none`: the money has not gone back, and counts as `unreturned` in the order's `balance`. Call
+///   this route again when it has.
+///
+/// A payout that is already booked is not taken back: the comparison with the ERP reports it.
+#[utoipa::path(
+    post,
+    path = "/v1/refunds/{refundId}/return",
+    operation_id = "refundsReturn",
+    tag = "refunds",
+    params(("refundId" = String, Path, description = "The refund id."), IdempotencyHeaders),
+    request_body(content = ReturnRefund, example = json!({"returnedVia": "bank"})),
+    responses(
+        (status = 200, description = "Recorded.", body = RefundReturnRecorded, example = result_example),
+        ReturnRefundErrors,
+    ),
+    security(("apiKey" = ["payments:write"])),
+)]
+pub async fn return_refund(
+    app: Data<AppState>,
+    request: Idempotent<ReturnRefund>,
+) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
+
+/// Withdraw a refund
+///
+/// Takes back a refund that was recorded by mistake, or that the shop has deleted. The ERP cancels
+/// its credit note, and ships its goods after all. `links.operation` succeeds once the ERP has done
+/// so. If the connection accepts no withdrawals, the order gets the issue `refund_deleted` instead.
+///
+/// The refund stays readable, with the status `withdrawn`. Its `externalRefundId` stays taken,
+/// because an ERP would take a new refund with that id for a duplicate.
+#[utoipa::path(
+    post,
+    path = "/v1/refunds/{refundId}/withdraw",
+    operation_id = "refundsWithdraw",
+    tag = "refunds",
+    params(("refundId" = String, Path, description = "The refund id."), IdempotencyHeaders),
+    request_body(content = WithdrawRefund, example = json!({})),
+    responses(
+        (status = 200, description = "Refund withdrawn.", body = RefundWithdrawn, example = withdrawn_example),
+        WithdrawRefundErrors,
+    ),
+    security(("apiKey" = ["payments:write"])),
+)]
+pub async fn withdraw_refund(
+    app: Data<AppState>,
+    request: Idempotent<WithdrawRefund>,
+) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
+
 /// Get a refund
 ///
 /// Returns the refund in normalized form. If the order is reduced later, some of `creditedAmount`
@@ -124,7 +186,10 @@ pub async fn get_refund(reader: Reader) -> Result<HttpResponse, ApiError> {
             .with("order", order_path(&refund.order_id))
             .with("operation", operation_path(&refund.operation_id)),
         refund_id: refund.refund_id,
-        status: "refunded",
+        status: match refund.withdrawn_at {
+            Some(_) => "withdrawn",
+            None => "refunded",
+        },
         credited_amount: decimal(
             entry
                 .as_ref()
@@ -138,7 +203,7 @@ pub async fn get_refund(reader: Reader) -> Result<HttpResponse, ApiError> {
     }))
 }
 
-/// Loads a refund with its entry in the ledger. One that an operator has deleted by hand has none.
+/// Loads a refund with its entry in the ledger. One that is withdrawn has none.
 fn find(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -158,10 +223,14 @@ fn find(
 
 command_schemas! {
     CreateRefund => RefundRecorded("refundId");
+    WithdrawRefund => RefundWithdrawn("refundId");
+    ReturnRefund => RefundReturnRecorded("refundId");
 }
 
 error_responses! {
     CreateRefundErrors = Command + [OrderNotFound, DuplicateRefund, CurrencyMismatch, RefundTooHigh];
+    ReturnRefundErrors = Command + [RefundNotFound, OrderClosed];
+    WithdrawRefundErrors = Command + [RefundNotFound, RefundAlreadyWithdrawn];
     GetRefundErrors = Read + [Forbidden, MalformedRequest, RefundNotFound];
 }
 
@@ -193,7 +262,12 @@ struct RefundView {
     links: Links,
 }
 
-const STATUS: SchemaFn = || one_of(&["refunded"], "Always `refunded`.");
+const STATUS: SchemaFn = || {
+    one_of(
+        &["refunded", "withdrawn"],
+        "A `withdrawn` refund credits and repays nothing.",
+    )
+};
 pub(super) const CREDITED_AMOUNT: SchemaFn =
     || decimal_text("The part of `amount` that reduces the sale, and gets a credit note.");
 pub(super) const REPAID_AMOUNT: SchemaFn =
@@ -204,6 +278,15 @@ const EXAMPLE_ID: &str = "ref_019adb5a34c27f10b6c9f1b0d5a1e9c4";
 
 fn result_example() -> Value {
     command_result("refunded", "refundId", EXAMPLE_ID, &refund_path(EXAMPLE_ID))
+}
+
+fn withdrawn_example() -> Value {
+    command_result(
+        "withdrawn",
+        "refundId",
+        EXAMPLE_ID,
+        &refund_path(EXAMPLE_ID),
+    )
 }
 
 fn refund_example() -> Value {

@@ -8,8 +8,8 @@ use actix_web::{FromRequest, Handler, HttpRequest, HttpResponse, Responder, Rout
 
 use super::http::error::{ApiError, problem_response};
 use super::{
-    checks, connections, docs, health, history, issues, messages, operations, orders, payments,
-    policy, refunds, reservations, shipments, shops, stock,
+    cancellations, check_requests, checks, connections, docs, health, history, issues, messages,
+    operations, orders, payments, policy, refunds, reservations, shipments, shops, stock,
 };
 use crate::problem::{Code, Problem};
 
@@ -20,8 +20,14 @@ fn endpoints() -> Vec<Endpoint> {
         put("/v1/orders/{orderId}", orders::put_order),
         get("/v1/orders/{orderId}", orders::get_order),
         post("/v1/orders/{orderId}/cancel", orders::cancel_order),
+        post("/v1/orders/{orderId}/hold", orders::hold_order),
+        post("/v1/orders/{orderId}/release", orders::release_order),
+        post("/v1/orders/{orderId}/reopen", orders::reopen_order),
+        post("/v1/orders/{orderId}/fulfil", orders::fulfil_order),
         get("/v1/orders/{orderId}/history", history::get_order_history),
         get("/v1/orders/{orderId}/check", checks::get_order_check),
+        post("/v1/checks", check_requests::request_checks),
+        post("/v1/cancellations", cancellations::create_cancellation),
         get("/v1/operations", operations::list_operations),
         get("/v1/operations/{operationId}", operations::get_operation),
         post(
@@ -34,13 +40,21 @@ fn endpoints() -> Vec<Endpoint> {
         ),
         post("/v1/payments", payments::create_payment),
         get("/v1/payments/{paymentId}", payments::get_payment),
+        post(
+            "/v1/payments/{paymentId}/reverse",
+            payments::reverse_payment,
+        ),
         post("/v1/refunds", refunds::create_refund),
         get("/v1/refunds/{refundId}", refunds::get_refund),
+        post("/v1/refunds/{refundId}/withdraw", refunds::withdraw_refund),
+        post("/v1/refunds/{refundId}/return", refunds::return_refund),
         post("/v1/shipments", shipments::create_shipment),
+        put("/v1/shipments", shipments::track_shipment),
         put("/v1/shipments/{shipmentId}", shipments::put_shipment),
         get("/v1/shipments/{shipmentId}", shipments::get_shipment),
         put("/v1/stock/{sku}", stock::put_stock),
         get("/v1/stock/{sku}", stock::get_stock),
+        put("/v1/stock", stock::put_stock_levels),
         get("/v1/stock", stock::list_stock),
         post("/v1/reservations", reservations::create_reservation),
         get(

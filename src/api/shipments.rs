@@ -21,6 +21,7 @@ use super::state::AppState;
 use crate::body::Body;
 use crate::commands::create_shipment::{CreateShipment, shipment_path};
 use crate::commands::put_shipment::PutShipment;
+use crate::commands::track_shipment::TrackShipment;
 use crate::db::{self, DbError};
 use crate::idempotency::response::operation_path;
 use crate::json::Json;
@@ -35,7 +36,9 @@ use crate::store::shipment::{self, Shipment, ShipmentRow};
 /// accepts shipments. If the order's shop is connected, the operation completes once the shop has
 /// been notified.
 ///
-/// `externalShipmentId` is permanently unique per order, whatever the idempotency key.
+/// The body names the order by `orderId` or by `reference`. `externalShipmentId` is permanently
+/// unique per order, whatever the idempotency key. So a shipment that the service has already read in
+/// the ERP's report returns `DuplicateShipment`, and needs nothing more.
 ///
 /// `ShippedTooMuch` lists in `details` each line whose open quantity would be exceeded. It is also
 /// returned for a 100th shipment that does not complete the order.
@@ -111,6 +114,40 @@ pub async fn put_shipment(
     request.submit(&app).await
 }
 
+/// Replace a shipment's tracking data, by the ERP's ids
+///
+/// Like `PUT /v1/shipments/{shipmentId}`, but the body names the shipment by its order and its
+/// `externalShipmentId`. With `reference`, an ERP needs none of the service's ids, which change if
+/// the service's database is restored from a backup. If that backup lacks the shipment, the response
+/// is `ShipmentNotFound`: record the shipment again.
+#[utoipa::path(
+    put,
+    path = "/v1/shipments",
+    operation_id = "shipmentsTrack",
+    tag = "shipments",
+    params(IdempotencyHeaders),
+    request_body(
+        content = TrackShipment,
+        example = json!({
+            "orderId": ORDER_ID,
+            "externalShipmentId": "OUT/00017",
+            "carrier": "DHL",
+            "trackingNumber": "JD014600003SE",
+        }),
+    ),
+    responses(
+        (status = 200, description = "Tracking data stored.", body = ShipmentTracked, example = result_example),
+        TrackShipmentErrors,
+    ),
+    security(("apiKey" = ["shipments:write"])),
+)]
+pub async fn track_shipment(
+    app: Data<AppState>,
+    request: Idempotent<TrackShipment>,
+) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
+
 /// Get a shipment
 ///
 /// Returns the shipment in normalized form. `items` lists the shipped order lines that have a
@@ -144,11 +181,13 @@ pub async fn get_shipment(reader: Reader) -> Result<HttpResponse, ApiError> {
 command_schemas! {
     CreateShipment => ShipmentRecorded("shipmentId");
     PutShipment => TrackingUpdated("shipmentId");
+    TrackShipment => ShipmentTracked("shipmentId");
 }
 
 error_responses! {
     CreateShipmentErrors = Command + [OrderNotFound, DuplicateShipment, ShippedTooMuch];
     PutShipmentErrors = Command + [ShipmentNotFound, OrderClosed];
+    TrackShipmentErrors = Command + [OrderNotFound, ShipmentNotFound, OrderClosed];
     GetShipmentErrors = Read + [Forbidden, MalformedRequest, ShipmentNotFound];
 }
 

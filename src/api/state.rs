@@ -77,4 +77,19 @@ impl AppState {
         let tenant_id = tenant_id.clone();
         self.pools.reads.run(move |db| query(db, &tenant_id)).await
     }
+
+    /// Like [`AppState::read`], on a connection that can write. Only what changes no order and is
+    /// safe to repeat may be written like this. Everything else is a command.
+    pub async fn write<T: Send + 'static>(
+        &self,
+        tenant_id: &TenantId,
+        change: impl FnOnce(&mut Db, &TenantId) -> Result<T, DbError> + Send + 'static,
+    ) -> Result<T, DbError> {
+        let _slot = self.service.limits.of(tenant_id).database_slot().await?;
+        let tenant_id = tenant_id.clone();
+        self.pools
+            .writes
+            .run(move |db| change(db, &tenant_id))
+            .await
+    }
 }

@@ -16,6 +16,7 @@ use super::http::page::{self, Parameter, Query, Values, query_parameters};
 use super::http::reader::Reader;
 use super::state::AppState;
 use crate::commands::put_stock::{PutStock, stock_path};
+use crate::commands::put_stock_levels::PutStockLevels;
 use crate::db::{self, Cursor};
 use crate::problem::{Code, Links};
 use crate::store::stock::{self, Level};
@@ -51,6 +52,36 @@ use crate::store::stock::{self, Level};
 pub async fn put_stock(
     app: Data<AppState>,
     request: Idempotent<PutStock>,
+) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
+
+/// Set the stock of many SKUs
+///
+/// Sets up to 1,000 SKUs in one transaction, each by the rules of `PUT /v1/stock/{sku}`. If one item
+/// is rejected, no stock changes, and `details` points at that item. Other SKUs keep their stock.
+#[utoipa::path(
+    put,
+    path = "/v1/stock",
+    operation_id = "stockPutLevels",
+    tag = "stock",
+    params(IdempotencyHeaders),
+    request_body(
+        content = PutStockLevels,
+        example = json!({"items": [
+            {"sku": "MUG", "onHand": 7, "asOf": "2026-03-02T08:15:31Z"},
+            {"sku": "TEA", "onHand": "1.5", "asOf": "2026-03-02T08:15:31Z"},
+        ]}),
+    ),
+    responses(
+        (status = 200, description = "All quantities stored.", body = StockLevelsUpdated, example = levels_result_example),
+        PutStockErrors,
+    ),
+    security(("apiKey" = ["stock:write"])),
+)]
+pub async fn put_stock_levels(
+    app: Data<AppState>,
+    request: Idempotent<PutStockLevels>,
 ) -> Result<CommandResponse, ApiError> {
     request.submit(&app).await
 }
@@ -148,6 +179,7 @@ query_parameters! {
 
 command_schemas! {
     PutStock => StockUpdated("sku");
+    PutStockLevels => StockLevelsUpdated("resource");
 }
 
 error_responses! {
@@ -219,6 +251,10 @@ const EXAMPLE_SKU: &str = "ABC";
 
 fn result_example() -> Value {
     command_result("stored", "sku", EXAMPLE_SKU, &stock_path(EXAMPLE_SKU))
+}
+
+fn levels_result_example() -> Value {
+    command_result("stored", "resource", "stock", "/v1/stock")
 }
 
 fn stock_example() -> Value {

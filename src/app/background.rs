@@ -28,8 +28,10 @@ const MIN_RECORD_WAIT: Duration = Duration::from_secs(1);
 pub(super) type Task = (&'static str, LocalBoxFuture<'static, ()>);
 
 /// The workers that run wherever a relay does.
-pub(super) fn workers(config: &Config, pools: &Pools) -> Vec<Task> {
+pub(super) fn workers(config: &Config, pools: &Pools, relay: &Relay) -> Vec<Task> {
     let service = Service::for_workers(config, pools);
+    let poller = ErpPoller::new(config, pools, Arc::clone(&service));
+
     vec![
         (
             "the inbox",
@@ -37,7 +39,7 @@ pub(super) fn workers(config: &Config, pools: &Pools) -> Vec<Task> {
         ),
         (
             "ERP sync",
-            Box::pin(ErpPoller::new(config, pools, Arc::clone(&service)).run()),
+            Box::pin(poller.with_gateways(relay.gateways()).run()),
         ),
         (
             "stock sync",

@@ -222,8 +222,8 @@ impl App {
                 Box::pin(collector::run(pools.for_background().reads, metrics())),
             ));
         }
-        if self.relay.is_some() {
-            tasks.extend(background::workers(config, pools));
+        if let Some(relay) = &self.relay {
+            tasks.extend(background::workers(config, pools, relay));
         }
         tasks
     }

@@ -65,7 +65,8 @@ fn print_next_steps(pending: usize) -> Result<(), CliError> {
          - Run 'order-service key list': keys revoked since the backup are valid again.\n\
          - If an ERP or mail server has moved since the backup, run 'erp set' or 'mail set' before you start the service.\n\
          - Have the shops resend what they sold since the backup.\n\
-         - Run 'order-service erp reconcile' to list orders that the ERP has and this database lacks."
+         - Run 'order-service erp reconcile' to compare the orders of this database with the ERP.\n\
+         - Look in the ERP for sales since the backup that no shop has resent. Only for Tryton does 'erp reconcile' list them."
     )?;
     Ok(())
 }

@@ -4,6 +4,7 @@ use std::io::{Write, stdout};
 
 use chrono::{NaiveDate, NaiveTime};
 use clap::{Args, Subcommand};
+use connector::erp::webhook::ShopWebhook;
 use connector::shop::ShopConnector;
 use order_service::config::{Config, SECRET_PREFIX};
 use order_service::connectors;
@@ -104,6 +105,9 @@ pub(crate) struct Notify {
     /// lookup.
     #[arg(long, value_parser = ["lookup", "resend", "hold"])]
     unknown_outcome: Option<String>,
+    /// webhook: also send the event 'order.rejected' when the ERP rejects an order.
+    #[arg(long)]
+    rejections: bool,
 }
 
 fn platforms() -> impl Iterator<Item = &'static str> {
@@ -190,6 +194,7 @@ fn notify(config: &Config, db: &mut Db, args: Notify) -> Result<(), CliError> {
         secret_env: secret_name,
         note,
         unknown_outcome,
+        rejections,
     } = args;
     let unsupported = [
         ("url", url.is_some() && kind == NO_ERP),
@@ -198,17 +203,23 @@ fn notify(config: &Config, db: &mut Db, args: Notify) -> Result<(), CliError> {
             "unknown-outcome",
             unknown_outcome.is_some() && kind != "webhook",
         ),
+        ("rejections", rejections && kind != "webhook"),
     ];
     let unsupported = unsupported
         .into_iter()
         .filter(|(_, is_unsupported)| *is_unsupported)
         .map(|(name, _)| name.to_owned());
     connection::reject_unsupported(&kind, unsupported.collect())?;
-    let options = match (note, unknown_outcome) {
+
+    let mut options = match (note, unknown_outcome) {
         (Some(note), _) => json!({ "note": note }),
         (_, Some(unknown_outcome)) => json!({ "unknownOutcome": unknown_outcome }),
         _ => json!({}),
     };
+    if rejections {
+        options[ShopWebhook::REJECTIONS] = json!(true);
+    }
+
     let bare = Connection::new(&shop_name.tenant, destination(&shop_name)?, &kind);
     connection::set(
         config,

@@ -2,7 +2,8 @@
 //! change. If the ERP rejects it, or cannot change a sale at all, the order keeps the new content
 //! and gets the issue `change_rejected` with both values.
 //!
-//! This command has no route. Like `orders.put`, it takes the whole order and needs `If-Match`.
+//! The inbox submits this command. A client of the API gets the same effect from `orders.put`,
+//! which rejects an amendment that the ERP cannot be sent.
 
 use model::ledger::LedgerEvent;
 use model::order::Order;
@@ -17,15 +18,16 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::order::Update;
+use crate::outbox;
 use crate::problem::{Code, Problem};
 use crate::store::order::{self, OrderRow};
 
 /// The new content of an exported order, and the version that it is based on.
 #[derive(Clone, Debug)]
 pub struct AmendOrder {
-    pub(super) order_id: OrderId,
-    pub(super) precondition: Precondition,
-    pub(super) order: Box<Order>,
+    order_id: OrderId,
+    precondition: Precondition,
+    order: Box<Order>,
 }
 
 impl Command for AmendOrder {
@@ -51,22 +53,35 @@ impl Command for AmendOrder {
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let row = lock_order(tx, &self.order_id)?;
         self.check_amendable(&row)?;
-        let update = Update::new(
-            tx.db,
-            &tx.request.tenant_id,
-            &row,
-            LedgerEvent::Amended(self.order),
-        )?;
-        check_message_limit(tx, &row)?;
-        let has_message = update.notify_erp(tx.db, cause(tx))?;
-        order::replace(
-            tx.db,
-            &row,
-            &new_order(tx, &row.order_id, update.after().order()),
-        )?;
-        update.save(tx.db, tx.now)?;
-        Ok(order_output(self.order_id, update.status(), has_message))
+        amend(tx, &row, self.order)
     }
+}
+
+/// Gives a locked order new content, and queues the amendment behind the order's other messages.
+pub(super) fn amend(
+    tx: &mut Tx<'_>,
+    row: &OrderRow,
+    order: Box<Order>,
+) -> Result<CommandOutput, CommandError> {
+    let tenant_id = &tx.request.tenant_id;
+    let update = Update::new(tx.db, tenant_id, row, LedgerEvent::Amended(order))?;
+    check_message_limit(tx, row)?;
+
+    let has_message = update.notify_erp(tx.db, cause(tx))?;
+
+    // If the ERP rejects an export that is still open, operators find it by the order's operation.
+    let mut amended = new_order(tx, &row.order_id, update.after().order());
+    if outbox::has_open_export(tx.db, tenant_id, &row.order_id)? {
+        amended.operation_id = &row.operation_id;
+    }
+    order::replace(tx.db, row, &amended)?;
+    update.save(tx.db, tx.now)?;
+
+    Ok(order_output(
+        row.order_id.clone(),
+        update.status(),
+        has_message,
+    ))
 }
 
 impl AmendOrder {

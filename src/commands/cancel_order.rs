@@ -83,11 +83,23 @@ impl Command for CancelOrder {
                 Problem::about_order(Code::OrderNotCancellable, detail, &order.order_id).into(),
             );
         }
-        let notice = Notice::OrderCancelled {
-            reason: self.reason.as_deref(),
-        };
-        let is_queued =
-            !withdraw(tx, &order)? && outbox::enqueue_notice(tx.db, cause(tx), &order, notice)?;
+
+        let mut is_queued = false;
+        if !withdraw(tx, &order)? {
+            let event = LedgerEvent::State(StateEvent::CancelRequested(by));
+            let requested =
+                Update::of_ledger(tx.db, tenant_id, &order, update.before().clone(), event)?;
+            let notice = Notice::OrderCancelled {
+                reason: self.reason.as_deref(),
+            };
+
+            is_queued =
+                outbox::enqueue_notice(tx.db, cause(tx), &order, notice, requested.after())?;
+            if is_queued {
+                update = requested;
+            }
+        }
+
         if is_queued && order.paid_amount != "0" {
             // A payment queued ahead of the cancellation may be in a long backoff.
             outbox::make_next_due(
@@ -97,11 +109,6 @@ impl Command for CancelOrder {
                 &[&order.order_id],
                 tx.now,
             )?;
-        }
-        if is_queued {
-            let requested = LedgerEvent::State(StateEvent::CancelRequested(by));
-            update =
-                Update::of_ledger(tx.db, tenant_id, &order, update.before().clone(), requested)?;
         }
         update.save(tx.db, tx.now)?;
         reservation::release_of_order(tx.db, &tx.request.tenant_id, &order.order_id, tx.now)?;

@@ -13,7 +13,7 @@ use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::order::{Update, lifecycle};
 use crate::problem::Problem;
-use crate::store::order::Status;
+use crate::store::order::{OrderRow, Status};
 use crate::store::stock::reservation;
 
 /// The order that was cancelled in the ERP.
@@ -41,16 +41,22 @@ impl Command for CancelledAtErp {
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let order = lock_order(tx, &self.order_id)?;
-        // A cancellation that is still queued for the ERP will find nothing left to do.
-        Update::new(
-            tx.db,
-            &tx.request.tenant_id,
-            &order,
-            LedgerEvent::State(StateEvent::CancelledInErp),
-        )?
-        .save(tx.db, tx.now)?;
-        reservation::release_of_order(tx.db, &tx.request.tenant_id, &order.order_id, tx.now)?;
-        let has_message = lifecycle::announce_cancellation(tx.db, cause(tx), &order)?;
-        Ok(order_output(order.order_id, Status::Cancelled, has_message))
+        record_cancellation(tx, order)
     }
+}
+
+/// Cancels a locked order whose sale is cancelled, and notifies the shop. A cancellation that is
+/// still queued for the ERP will find nothing left to do.
+pub(super) fn record_cancellation(
+    tx: &mut Tx<'_>,
+    order: OrderRow,
+) -> Result<CommandOutput, CommandError> {
+    let tenant_id = &tx.request.tenant_id;
+
+    let event = LedgerEvent::State(StateEvent::CancelledInErp);
+    Update::new(tx.db, tenant_id, &order, event)?.save(tx.db, tx.now)?;
+    reservation::release_of_order(tx.db, tenant_id, &order.order_id, tx.now)?;
+
+    let has_message = lifecycle::announce_cancellation(tx.db, cause(tx), &order)?;
+    Ok(order_output(order.order_id, Status::Cancelled, has_message))
 }

@@ -1,23 +1,20 @@
-//! `orders.correct_address`: an operator replaces one address of an order. An order that the ERP
-//! lacks is sent with it, as by `orders.put`. One that the ERP has is changed there, as by
-//! `orders.amend`.
+//! `orders.correct_address`: an operator replaces one address of an order. The order is then
+//! replaced or amended, as by `orders.put`.
 //!
 //! Only the desk submits this command. It needs `If-Match`.
 
 use model::order::id::ORDER_ID;
 use model::order::{Address, Order};
 
-use super::amend_order::AmendOrder;
 use super::put_order::PutOrder;
 use super::{Command, Method, Spec, audit, lock_order};
 use crate::body::{Body, Text, Violation, code};
 use crate::commands::precondition::Precondition;
-use crate::connectors;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::problem::{Code, Problem};
+use crate::problem::Problem;
 use crate::store::order::{self};
 
 /// The corrected address, and the version of the order that it is based on.
@@ -102,27 +99,12 @@ impl Command for CorrectAddress {
             );
             return Err(Problem::invalid(vec![unchanged]).into());
         }
-        let output = if row.state().is_in_erp() {
-            if !connectors::capabilities(tx.db, &tx.request.tenant_id)?.amends {
-                let detail = "This kind of ERP cannot change an order.";
-                return Err(
-                    Problem::about_order(Code::OrderNotReplaceable, detail, &order_id).into(),
-                );
-            }
-            AmendOrder {
-                order_id,
-                precondition,
-                order: Box::new(order),
-            }
-            .execute(tx)?
-        } else {
-            PutOrder {
-                order_id,
-                precondition,
-                order,
-            }
-            .execute(tx)?
+        let edit = PutOrder {
+            order_id,
+            precondition,
+            order,
         };
+        let output = edit.execute(tx)?;
         audit(
             tx,
             "correct address",

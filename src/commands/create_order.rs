@@ -6,7 +6,6 @@ use model::order::id::new_order_id;
 
 use super::{Command, Method, Spec, cause};
 use crate::body::Body;
-use crate::connectors::MessageType;
 use crate::db::DbError;
 use crate::id::OrderId;
 use crate::idempotency::RequestContext;
@@ -70,7 +69,7 @@ pub(super) fn write_order(
     // A concurrent request may be inserting the same shop order with another key.
     tx.extend_lock_timeout()?;
     order::insert(tx.db, &new_order(tx, order_id, order))?;
-    outbox::enqueue_order(tx.db, cause(tx), MessageType::OrderCreated, order_id, order)
+    outbox::enqueue_order(tx.db, cause(tx), order_id, order)
 }
 
 /// The row of `order` as this request inserts it.

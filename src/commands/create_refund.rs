@@ -11,7 +11,7 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::json::Json;
-use crate::order::{Update, ledger};
+use crate::order::{Update, ledger, lifecycle};
 use crate::outbox;
 use crate::problem::{Code, Links, Problem};
 use crate::store::order::OrderRow;
@@ -46,7 +46,7 @@ impl Command for CreateRefund {
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         // The lock serializes the refunds of one order, so each sees the earlier ones.
         let order = lock_order(tx, &OrderId::from(&self.0.order_id))?;
-        let known = refund::of_order(tx.db, &tx.request.tenant_id, &order.order_id)?;
+        let known = refund::including_withdrawn(tx.db, &tx.request.tenant_id, &order.order_id)?;
         self.reject_duplicate(&order, &known)?;
         self.check_limits(&order, &known)?;
         reject_large_messages(tx, &order)?;
@@ -69,10 +69,14 @@ impl Command for CreateRefund {
                 .refund(&refund_id)
                 .map(|entry| entry.split.to_json().to_string()),
             created_at: tx.now,
+            withdrawn_at: None,
         };
         refund::insert(tx.db, row)?;
         update.save(tx.db, tx.now)?;
         let has_message = update.notify_erp(tx.db, cause(tx))?;
+        if has_message && update.erp.ships_refunded_goods {
+            lifecycle::report_refunded_goods(tx.db, &tx.request.tenant_id, &order, update.after())?;
+        }
         Ok(CommandOutput {
             status: 201,
             state: "refunded",
@@ -133,8 +137,11 @@ impl CreateRefund {
         let Some(existing) = existing else {
             return Ok(());
         };
-        let detail =
-            "A refund with this externalRefundId was recorded with another idempotency key.";
+        let detail = if existing.withdrawn_at.is_some() {
+            "A refund with this externalRefundId was withdrawn, and its id stays taken."
+        } else {
+            "A refund with this externalRefundId was recorded with another idempotency key."
+        };
         let problem = Problem::about_order(Code::DuplicateRefund, detail, &order.order_id);
         let links: Links = problem
             .links

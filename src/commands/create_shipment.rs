@@ -1,24 +1,77 @@
 //! `shipments.create`: records that all or part of an order has shipped, and notifies the shop.
 
 use model::ledger::{Ledger, LedgerEvent};
+use model::order::MAX_LINES;
+use model::shipment::{MAX_SHIPMENT_NAME, MAX_TRACKING_TEXT, MAX_TRACKING_URL, ShippedLine};
 
-use super::{Command, Method, Spec, cause, lock_order};
-use crate::body::Body;
+use super::named_order::{self, MAX_REFERENCE};
+use super::{Command, Method, Spec, cause};
+use crate::body::{Body, Instant, List, Text, Violations};
 use crate::connectors::ShopMessage;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
+use crate::json::Json;
 use crate::order::{Update, ledger, lifecycle};
 use crate::problem::{Code, Links, Problem};
 use crate::store::order::{Fulfilment, OrderRow};
-use crate::store::shipment::{self, Shipment, ShipmentRow};
+use crate::store::shipment::{self, ShipmentRow};
 
 /// The limit per order, because every read of an order loads all its shipments.
 const MAX_SHIPMENTS: usize = 100;
 
 /// The limit on the total items of an order's partial shipments.
 const MAX_ITEMS: usize = 2_000;
+
+crate::body! {
+    /// A shipment as a client sends it. Its name is that of its schema in the OpenAPI spec.
+    #[rules(check)]
+    struct Shipment {
+        /// The id of the order that was shipped. Either this or `reference` is required.
+        order_id: Option<Text<1, 64>>,
+        /// The `reference` of the order, as in its messages. For an order with an `externalOrderId`,
+        /// it stays valid after a restore of the service's database.
+        reference: Option<Text<1, MAX_REFERENCE>>,
+        /// The ERP's shipment id, such as the delivery note number. Permanently unique per order.
+        external_shipment_id: Text<1, MAX_SHIPMENT_NAME>,
+        /// The carrier, such as `DHL`.
+        carrier: Option<Text<1, MAX_TRACKING_TEXT>>,
+        /// The tracking number.
+        tracking_number: Option<Text<1, MAX_TRACKING_TEXT>>,
+        /// The tracking URL, starting with `https://` or `http://`.
+        tracking_url: Option<Text<1, MAX_TRACKING_URL>>,
+        /// When it left the warehouse.
+        shipped_at: Option<Instant>,
+        /// The shipped lines. If both this and `last` are omitted, everything that is still open.
+        items: List<ShippedLine, 0, MAX_LINES>,
+        /// Whether nothing is left to ship after this shipment. If omitted, the quantities decide.
+        /// With it, `items` may be empty, as for a part of a kit or a replacement, and the order
+        /// may already have shipped.
+        last: Option<bool>,
+    }
+}
+
+fn check(body: &Json, violations: &mut Violations) {
+    named_order::check(body, violations);
+    shipment::check_tracking_url(body, violations);
+}
+
+impl Shipment {
+    /// The form in which it is stored, which always names the order by its id.
+    fn of_order(self, order_id: &OrderId) -> shipment::Shipment {
+        shipment::Shipment {
+            order_id: order_id.to_string(),
+            external_shipment_id: self.external_shipment_id,
+            carrier: self.carrier,
+            tracking_number: self.tracking_number,
+            tracking_url: self.tracking_url,
+            shipped_at: self.shipped_at,
+            items: self.items,
+            last: self.last,
+        }
+    }
+}
 
 /// The shipment to record.
 #[derive(Clone, Debug)]
@@ -39,13 +92,13 @@ impl Command for CreateShipment {
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let order = lock_order(tx, &OrderId::from(&self.0.order_id))?;
+        let order = named_order::lock(tx, self.0.order_id.as_deref(), self.0.reference.as_deref())?;
         let tenant_id = &tx.request.tenant_id;
         let known = shipment::of_orders(tx.db, tenant_id, &[&order.order_id])?;
         self.reject_duplicate(&order, &known)?;
         let ledger = ledger::load(tx.db, tenant_id, &order)?;
         let (shipment, is_last) = self.with_items(&order, &ledger)?;
-        let event = LedgerEvent::Shipped(Shipment {
+        let event = LedgerEvent::Shipped(shipment::Shipment {
             last: Some(is_last),
             ..shipment.clone()
         });
@@ -123,17 +176,20 @@ impl CreateShipment {
         self,
         order: &OrderRow,
         ledger: &Ledger,
-    ) -> Result<(Shipment, bool), CommandError> {
+    ) -> Result<(shipment::Shipment, bool), CommandError> {
+        let new = self.0.of_order(&order.order_id);
         let too_much =
             |detail: &str| Problem::about_order(Code::ShippedTooMuch, detail, &order.order_id);
-        let had_shipped = order.fulfilment == Fulfilment::Shipped;
-        if had_shipped && self.0.last.is_none() {
+
+        // A report can say that the order is finished just before the ERP posts its shipment.
+        let had_shipped = order.fulfilment == Fulfilment::Shipped && !ledger.shipments().is_empty();
+        if had_shipped && new.last.is_none() {
             return Err(too_much(
                 "The order has already shipped in full. Record a replacement with 'last'.",
             )
             .into());
         }
-        let (items, is_last) = shipment::taken(ledger, &self.0).map_err(|details| {
+        let (items, is_last) = shipment::taken(ledger, &new).map_err(|details| {
             let detail = "The lines in 'details' exceed their open quantity.";
             Problem {
                 details,
@@ -155,6 +211,6 @@ impl CreateShipment {
             );
             return Err(too_much(&detail).into());
         }
-        Ok((Shipment { items, ..self.0 }, is_last))
+        Ok((shipment::Shipment { items, ..new }, is_last))
     }
 }

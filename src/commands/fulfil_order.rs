@@ -1,8 +1,8 @@
 //! `orders.fulfil`: records that nothing is left to ship although no shipment says so, and notifies
 //! the shop. That is so for virtual products, or when the rest of a delivery is cancelled.
 //!
-//! This command has no route. The ERP poller submits it, and so does the inbox when a shipped order
-//! can be completed in the shop only after a later payment or refund.
+//! The poll of the ERP submits it too, and so does the inbox when a shipped order can be completed
+//! in the shop only after a later payment or refund.
 
 use model::ledger::LedgerEvent;
 use model::order::id::ORDER_ID;

@@ -1,18 +1,19 @@
-//! `orders.hold`: stops the goods of a paid order that the shop has put on hold, or releases them.
-//!
-//! This command has no route. The inbox submits it.
+//! `orders.hold` and `orders.release`: stop the goods of an order for now, and let them ship again.
 
 use model::ledger::LedgerEvent;
 use model::order::id::ORDER_ID;
 
-use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order_output};
-use crate::body::Body;
+use super::{
+    Command, Method, Spec, cause, check_message_limit, is_from_inbox, lock_order, order_output,
+};
+use crate::body::{Body, Empty};
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::order::Update;
-use crate::problem::Problem;
+use crate::issues::of_erp;
+use crate::order::{Update, decision};
+use crate::problem::{Code, Problem};
 
 /// The order, and whether it is on hold from now on.
 #[derive(Clone, Debug)]
@@ -21,11 +22,12 @@ pub struct HoldOrder {
     on_hold: bool,
 }
 
+// The inbox begins and ends a hold with this one command, and the bodies of its commands are frozen.
 crate::body! {
     /// The body of the command.
     struct Hold {
-        /// `false` ends the hold.
-        on_hold: bool,
+        /// Leave this out. `false` ends the hold, as `POST /v1/orders/{orderId}/release` does.
+        on_hold: Option<bool>,
     }
 }
 
@@ -36,28 +38,78 @@ impl Command for HoldOrder {
         route: "/v1/orders/{orderId}/hold",
         scope: "orders:write",
         body: Hold::SCHEMA,
-        body_may_be_empty: false,
+        body_may_be_empty: true,
     };
 
     fn parse(intent: &Intent) -> Result<HoldOrder, Problem> {
         let Hold { on_hold } = intent.parse()?;
         Ok(HoldOrder {
             order_id: intent.parameter(ORDER_ID).into(),
-            on_hold,
+            on_hold: on_hold.unwrap_or(true),
         })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let order = lock_order(tx, &self.order_id)?;
-        let update = Update::new(
-            tx.db,
-            &tx.request.tenant_id,
-            &order,
-            LedgerEvent::Held(self.on_hold),
-        )?;
-        check_message_limit(tx, &order)?;
-        update.save(tx.db, tx.now)?;
-        let has_message = update.notify_erp(tx.db, cause(tx))?;
-        Ok(order_output(self.order_id, update.status(), has_message))
+        set_hold(tx, self.order_id, self.on_hold)
     }
+}
+
+/// The order whose hold ends.
+#[derive(Clone, Debug)]
+pub struct ReleaseOrder {
+    order_id: OrderId,
+}
+
+impl Command for ReleaseOrder {
+    const SPEC: Spec = Spec {
+        name: "orders.release",
+        method: Method::Post,
+        route: "/v1/orders/{orderId}/release",
+        scope: "orders:write",
+        body: Empty::SCHEMA,
+        body_may_be_empty: true,
+    };
+
+    fn parse(intent: &Intent) -> Result<ReleaseOrder, Problem> {
+        let Empty {} = intent.parse()?;
+        Ok(ReleaseOrder {
+            order_id: intent.parameter(ORDER_ID).into(),
+        })
+    }
+
+    fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+        set_hold(tx, self.order_id, false)
+    }
+}
+
+/// Begins or ends the hold of an order, and tells the ERP if that changes whether it may ship.
+fn set_hold(
+    tx: &mut Tx<'_>,
+    order_id: OrderId,
+    on_hold: bool,
+) -> Result<CommandOutput, CommandError> {
+    const NO_HOLDS: &str = "The connection to the ERP accepts no holds.";
+
+    let tenant_id = &tx.request.tenant_id;
+    let order = lock_order(tx, &order_id)?;
+    let update = Update::new(tx.db, tenant_id, &order, LedgerEvent::Held(on_hold))?;
+    check_message_limit(tx, &order)?;
+
+    // A client would take a 200 to mean that the goods wait. The inbox only reports what its shop
+    // has done, so its hold is recorded, with an issue that asks staff to stop the goods.
+    let would_be_silent = tx.has_erp && !update.erp.can_stop_goods() && !is_from_inbox(tx)?;
+    if would_be_silent && on_hold {
+        return Err(Problem::about_order(Code::NotSupportedByErp, NO_HOLDS, &order_id).into());
+    }
+
+    update.save(tx.db, tx.now)?;
+    let has_message = update.notify_erp(tx.db, cause(tx))?;
+
+    // The hold began under another connection. It must be able to end, so staff release the goods.
+    if would_be_silent && order.on_hold {
+        let issue = decision::hold_not_applied(NO_HOLDS).subject(&order.version.to_string());
+        of_erp::update(tx.db, tenant_id, &order, |issues| issues.raise(issue))?;
+    }
+
+    Ok(order_output(order_id, update.status(), has_message))
 }

@@ -18,6 +18,7 @@ pub mod amend_order;
 pub mod cancel_order;
 pub mod cancelled_at_erp;
 pub mod correct_address;
+pub mod create_cancellation;
 pub mod create_order;
 pub mod create_payment;
 pub mod create_refund;
@@ -27,11 +28,13 @@ pub mod fulfil_order;
 pub mod hold_order;
 pub mod key_expiry;
 pub mod limits;
+pub mod named_order;
 pub mod pause_connection;
 pub mod precondition;
 pub mod put_order;
 pub mod put_shipment;
 pub mod put_stock;
+pub mod put_stock_levels;
 pub mod record_money;
 pub mod release_reservation;
 pub mod reopen_order;
@@ -39,9 +42,12 @@ pub mod resolution;
 pub mod resolve_issue;
 pub mod resolve_operation;
 pub mod retry_operation;
+pub mod return_refund;
+pub mod reverse_payment;
 pub mod send_message;
 pub mod set_mapping;
 mod submit;
+pub mod track_shipment;
 pub mod withdraw_refund;
 
 #[cfg(test)]
@@ -54,11 +60,21 @@ pub const SPECS: &[Spec] = &[
     create_order::CreateOrder::SPEC,
     put_order::PutOrder::SPEC,
     cancel_order::CancelOrder::SPEC,
+    hold_order::HoldOrder::SPEC,
+    hold_order::ReleaseOrder::SPEC,
+    reopen_order::ReopenOrder::SPEC,
+    fulfil_order::FulfilOrder::SPEC,
     create_payment::CreatePayment::SPEC,
+    reverse_payment::ReversePayment::SPEC,
     create_refund::CreateRefund::SPEC,
+    withdraw_refund::WithdrawRefund::SPEC,
+    return_refund::ReturnRefund::SPEC,
     create_shipment::CreateShipment::SPEC,
     put_shipment::PutShipment::SPEC,
+    track_shipment::TrackShipment::SPEC,
+    create_cancellation::CreateCancellation::SPEC,
     put_stock::PutStock::SPEC,
+    put_stock_levels::PutStockLevels::SPEC,
     create_reservation::CreateReservation::SPEC,
     release_reservation::ReleaseReservation::SPEC,
     send_message::SendMessage::SPEC,

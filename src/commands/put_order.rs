@@ -1,23 +1,27 @@
-//! `orders.put`: creates or replaces an order with an id that the client chose. A required
+//! `orders.put`: creates an order with an id that the client chose, or edits an order. A required
 //! precondition says which, so that no client overwrites a version it has not seen.
+//!
+//! An edit replaces an order that the ERP certainly does not have, and amends any other.
 
-use model::ledger::LedgerEvent;
+use model::ledger::{Fulfilment, Ledger, LedgerEvent};
 use model::order::Order;
+use model::order::diff::{self, ChangedField};
 use model::order::id::{ORDER_ID, may_be_chosen};
 
+use super::amend_order::amend;
 use super::create_order::{new_order, reject_duplicate, write_order};
-use super::{Command, Method, Spec, cause, check_message_limit};
+use super::{Command, Method, Spec, cause, check_message_limit, is_from_inbox};
 use crate::body::{Body, Violation};
 use crate::commands::precondition::Precondition;
-use crate::connectors::MessageType;
+use crate::connectors::{self, MessageType};
 use crate::db::DbError;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::operation;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::order::{Update, rejected};
-use crate::outbox;
+use crate::order::{Update, ledger, rejected};
+use crate::outbox::{self, State};
 use crate::problem::{Code, Problem};
 use crate::store::connection;
 use crate::store::order::{self, OrderRow, Status};
@@ -64,7 +68,7 @@ impl Command for PutOrder {
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         match self.precondition {
             Precondition::Absent => self.create(tx),
-            Precondition::Present | Precondition::Version(_) => self.replace(tx),
+            Precondition::Present | Precondition::Version(_) => self.edit(tx),
         }
     }
 }
@@ -85,7 +89,7 @@ impl PutOrder {
         Ok(output(self.order_id, 201, Status::Accepted, has_message))
     }
 
-    fn replace(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+    fn edit(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         tx.extend_lock_timeout()?;
         let Some(old) = order::lock(tx.db, &tx.request.tenant_id, &self.order_id)? else {
             return Err(self.failed("There is no order with this id."));
@@ -98,65 +102,100 @@ impl PutOrder {
             return Err(self.failed(self.mismatch_reason()));
         }
         self.check_replaceable(&old)?;
-        let update = Update::new(
-            tx.db,
-            &tx.request.tenant_id,
-            &old,
-            LedgerEvent::Replaced(Box::new(self.order.clone())),
-        )?;
-        check_message_limit(tx, &old)?;
-        let has_message = if old.status == Status::Rejected {
-            rejected::reexport(tx, &old, &self.order)?
-        } else {
-            self.replace_before_export(tx, &old)?
-        };
+
+        if old.state().is_in_erp() {
+            return self.amend(tx, &old);
+        }
+        self.replace(tx, &old)
+    }
+
+    /// Replaces an order that is not confirmed. If its export turns out to be under way, the order
+    /// is amended instead.
+    fn replace(self, tx: &mut Tx<'_>, old: &OrderRow) -> Result<CommandOutput, CommandError> {
+        let tenant_id = &tx.request.tenant_id;
+        let event = LedgerEvent::Replaced(Box::new(self.order.clone()));
+        let update = Update::new(tx.db, tenant_id, old, event)?;
+        check_message_limit(tx, old)?;
+
+        if old.status == Status::Rejected {
+            let has_message = rejected::reexport(tx, old, update.after())?;
+            update.save(tx.db, tx.now)?;
+            return Ok(output(self.order_id, 200, update.status(), has_message));
+        }
+
+        let was_withdrawn = withdraw_export(tx, old)?;
+        if !was_withdrawn && outbox::has_open_export(tx.db, tenant_id, &old.order_id)? {
+            return self.amend(tx, old);
+        }
+
+        order::replace(tx.db, old, &new_order(tx, &old.order_id, &self.order))?;
+
+        // An order created while the tenant had no ERP is not sent to one that was connected later.
+        let export = MessageType::OrderCreated;
+        let has_message = was_withdrawn
+            && outbox::enqueue_order_again(tx.db, cause(tx), export, old, update.after())?;
+
         update.save(tx.db, tx.now)?;
         Ok(output(self.order_id, 200, update.status(), has_message))
     }
 
-    /// Replaces an order that has certainly not reached the ERP. Returns whether a message was
-    /// queued.
-    fn replace_before_export(&self, tx: &mut Tx<'_>, old: &OrderRow) -> Result<bool, CommandError> {
+    /// Amends an order that the ERP has or may have, unless the ERP would not hear of the change.
+    /// A 200 would then let the old goods ship.
+    fn amend(self, tx: &mut Tx<'_>, old: &OrderRow) -> Result<CommandOutput, CommandError> {
         let tenant_id = &tx.request.tenant_id;
-        // After a restore the ERP may already have the old version. The relay's lookup would find
-        // it and mistake it for the new one.
-        let erp_may_have_it = old.external_order_id.is_some()
-            && connection::restored_within(tx.db, tenant_id, tx.request.retention.response_ttl)?
-                .is_some();
-        let withdrawn = if erp_may_have_it {
-            None
-        } else {
-            outbox::withdraw_export(tx.db, tenant_id, &old.order_id)?
-        };
-        if withdrawn.is_none() && outbox::has_open_export(tx.db, tenant_id, &old.order_id)? {
-            return Err(Problem::about_order(
-                Code::OrderNotReplaceable,
-                outbox::MAY_BE_EXPORTED,
-                &old.order_id,
-            )
-            .into());
+        let reject =
+            |code, detail: &str| Err(Problem::about_order(code, detail, &old.order_id).into());
+
+        let erp = connectors::capabilities(tx.db, tenant_id)?;
+        let export = outbox::open_export(tx.db, tenant_id, &old.order_id)?;
+
+        // The inbox tries again when the export has ended. If the ERP has rejected it by then, the
+        // shop's edit is the correction, and is exported without an operator.
+        let can_queue_behind_export =
+            erp.amends && export != Some(State::DeadLetter) && !is_from_inbox(tx)?;
+        if export.is_some() && !can_queue_behind_export {
+            return reject(Code::OrderNotReplaceable, outbox::MAY_BE_EXPORTED);
         }
-        order::replace(tx.db, old, &new_order(tx, &old.order_id, &self.order))?;
-        // An order created while the tenant had no ERP is not sent to one that was connected later.
-        let Some(operation_id) = withdrawn else {
-            return Ok(false);
-        };
-        operation::update(
-            tx.db,
-            tenant_id,
-            &[operation_id],
-            operation::Status::Failed,
-            Some(Code::OrderWithdrawn),
-            tx.request.retention,
-            tx.now,
-        )?;
-        Ok(outbox::enqueue_order(
-            tx.db,
-            cause(tx),
-            MessageType::OrderCreated,
-            &old.order_id,
-            &self.order,
-        )?)
+
+        if !erp.amends {
+            let detail =
+                "The order is confirmed, and the connection to its ERP accepts no amendments.";
+            return reject(Code::OrderNotReplaceable, detail);
+        }
+
+        // Unless the ERP follows the desired state, its connector takes another SKU on the same line
+        // for a renamed product, and would ship the old one.
+        let stored = order::whole(tx.db, tenant_id, old)?;
+        let changes = diff::between(&stored, &self.order);
+        let has_other_sku_on_same_line = changes
+            .iter()
+            .any(|change| change.field == ChangedField::Sku);
+        if has_other_sku_on_same_line && !erp.follows_desired_state {
+            let detail = "The ERP keeps the product of an exported line. To order another product, \
+                          give that line a new lineId.";
+            return reject(Code::NotSupportedByErp, detail);
+        }
+
+        // The desired state counts by line, so the pieces that have left would count as the new
+        // product, and the customer would never get it.
+        if erp.follows_desired_state {
+            let ledger = ledger::load(tx.db, tenant_id, old)?;
+            if replaces_shipped_product(&ledger, &self.order) {
+                let detail = "A line keeps its SKU once its goods have left. To order another \
+                              product, add a line with a new lineId.";
+                return reject(Code::OrderNotReplaceable, detail);
+            }
+        }
+
+        // The wait for the payment can begin only before the export, so these goods would not wait.
+        let (paid, _) = old.paid_and_refunded()?;
+        if self.order.waits_for_payment() && !stored.waits_for_payment() && paid.is_zero() {
+            let detail = "An exported order cannot begin to wait for its payment. Leave out \
+                          payment.holdUntilPaid, and hold the order instead.";
+            return reject(Code::NotSupportedByErp, detail);
+        }
+
+        amend(tx, old, Box::new(self.order))
     }
 
     /// Whether `If-Match` matches the stored order.
@@ -211,6 +250,51 @@ impl PutOrder {
     fn failed(&self, detail: &str) -> CommandError {
         Problem::about_order(Code::PreconditionFailed, detail, &self.order_id).into()
     }
+}
+
+/// Whether `edited` has another SKU on a line of which goods have left.
+fn replaces_shipped_product(ledger: &Ledger, edited: &Order) -> bool {
+    // An order can be finished without a shipment that names its lines.
+    let is_finished = ledger.fulfilment() == Fulfilment::Shipped;
+
+    ledger.goods().any(|(line, goods)| {
+        let has_left = is_finished || !goods.shipped.is_zero();
+        if !has_left || line.line_id.is_none() || line.sku.is_none() {
+            return false;
+        }
+
+        let same_line = edited.items.iter().find(|new| new.line_id == line.line_id);
+        same_line.is_some_and(|new| new.sku.is_some() && new.sku != line.sku)
+    })
+}
+
+/// Withdraws the order's export if the ERP certainly does not have it, and fails the operation of
+/// that export. Returns whether it did.
+fn withdraw_export(tx: &mut Tx<'_>, old: &OrderRow) -> Result<bool, DbError> {
+    let tenant_id = &tx.request.tenant_id;
+    let retention = tx.request.retention;
+
+    // After a restore the ERP may already have the old version. The relay's lookup would find it
+    // and mistake it for the new one.
+    let erp_may_have_it = old.external_order_id.is_some()
+        && connection::restored_within(tx.db, tenant_id, retention.response_ttl)?.is_some();
+    if erp_may_have_it {
+        return Ok(false);
+    }
+
+    let Some(operation_id) = outbox::withdraw_export(tx.db, tenant_id, &old.order_id)? else {
+        return Ok(false);
+    };
+    operation::update(
+        tx.db,
+        tenant_id,
+        &[operation_id],
+        operation::Status::Failed,
+        Some(Code::OrderWithdrawn),
+        retention,
+        tx.now,
+    )?;
+    Ok(true)
 }
 
 fn output(order_id: OrderId, status: u16, state: Status, has_message: bool) -> CommandOutput {

@@ -9,8 +9,8 @@ use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::order::lifecycle;
 use crate::problem::{Code, Problem};
-use crate::store::order::{self, Change};
-use crate::store::shipment::{self, Shipment, Tracking};
+use crate::store::order::{self, Change, OrderRow};
+use crate::store::shipment::{self, Shipment, ShipmentRow, Tracking};
 
 /// The path parameter with the shipment id.
 pub const SHIPMENT_ID: &str = "shipmentId";
@@ -45,30 +45,47 @@ impl Command for PutShipment {
             || Problem::new(Code::ShipmentNotFound, "There is no shipment with this id.");
         let found = shipment::find(tx.db, tenant_id, &self.shipment_id)?.ok_or_else(not_found)?;
         let order = lock_order(tx, &found.order_id)?;
-        check_message_limit(tx, &order)?;
+
         // Read again: the shipment can change until its order is locked.
         let known = shipment::find(tx.db, tenant_id, &self.shipment_id)?.ok_or_else(not_found)?;
-        let before: Shipment = order::read(&known.document)?;
-        let after = before.clone().with_tracking(self.tracking);
-        if after == before {
-            return Ok(output(200, self.shipment_id, order.order_id));
-        }
-        shipment::replace(tx.db, &known, &after, tx.now)?;
-        order::change(tx.db, tenant_id, &order, &Change::default(), tx.now)?;
-        // The old number may still be valid for another shipment of the order.
-        let all = shipment::read(&shipment::of_orders(tx.db, tenant_id, &[&order.order_id])?)?;
-        let replaced = before.tracking_number.filter(|number| {
-            all.iter()
-                .all(|one| one.tracking_number.as_ref() != Some(number))
-        });
-        let message = ShopMessage::TrackingChanged {
-            shipment: after,
-            replaced_tracking_number: replaced,
-        };
-        let has_message = lifecycle::notify_shop(tx.db, cause(tx), &order, &message)?;
-        Ok(CommandOutput {
-            has_message,
-            ..output(200, self.shipment_id, order.order_id)
-        })
+        replace_tracking(tx, order, known, self.tracking)
     }
+}
+
+/// Replaces the tracking data of a shipment of a locked order. Notifies the shop if that changes
+/// anything.
+pub(super) fn replace_tracking(
+    tx: &mut Tx<'_>,
+    order: OrderRow,
+    known: ShipmentRow,
+    tracking: Tracking,
+) -> Result<CommandOutput, CommandError> {
+    let tenant_id = &tx.request.tenant_id;
+    check_message_limit(tx, &order)?;
+
+    let before: Shipment = order::read(&known.document)?;
+    let after = before.clone().with_tracking(tracking);
+    if after == before {
+        return Ok(output(200, known.shipment_id, order.order_id));
+    }
+
+    shipment::replace(tx.db, &known, &after, tx.now)?;
+    order::change(tx.db, tenant_id, &order, &Change::default(), tx.now)?;
+
+    // The old number may still be valid for another shipment of the order.
+    let all = shipment::read(&shipment::of_orders(tx.db, tenant_id, &[&order.order_id])?)?;
+    let replaced = before.tracking_number.filter(|number| {
+        all.iter()
+            .all(|one| one.tracking_number.as_ref() != Some(number))
+    });
+    let message = ShopMessage::TrackingChanged {
+        shipment: after,
+        replaced_tracking_number: replaced,
+    };
+
+    let has_message = lifecycle::notify_shop(tx.db, cause(tx), &order, &message)?;
+    Ok(CommandOutput {
+        has_message,
+        ..output(200, known.shipment_id, order.order_id)
+    })
 }

@@ -1,22 +1,27 @@
-//! `orders.record_money`: an operator records a further payment, as by `payments.create`, or money
-//! that was returned outside the shop, as by `refunds.create`. A shop reports neither.
+//! `orders.record_money`: an operator records a further payment, as by `payments.create`, money
+//! that was returned outside the shop, as by `refunds.create`, or a chargeback, as by
+//! `payments.reverse`. A shop reports none of these.
 //!
 //! Only the desk submits this command.
 
 use model::ledger::Ledger;
 use model::order::id::ORDER_ID;
+use model::payment::Reversal;
+use model::refund::ReturnedVia;
 
 use super::create_payment::CreatePayment;
 use super::create_refund::CreateRefund;
-use super::{Command, Method, Spec, audit, lock_order};
-use crate::body::{Body, PositiveDecimal, Text, UnsignedDecimal};
+use super::return_refund::ReturnRefund;
+use super::{Command, Method, Spec, audit, lock_order, order_output, reverse_payment};
+use crate::body::{Body, PositiveDecimal, SignedDecimal, Text};
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::money::Currency;
+use crate::order::differences::format_money;
 use crate::order::ledger;
 use crate::problem::{Code, Problem};
+use crate::store::order::OrderRow;
 use crate::store::payment::Payment;
 use crate::store::refund::Refund;
 
@@ -34,6 +39,8 @@ crate::token_enum! {
         Received = "received",
         /// To the customer.
         Returned = "returned",
+        /// Taken back by the customer.
+        Reversed = "reversed",
     }
 }
 
@@ -44,13 +51,16 @@ crate::body! {
         direction: Direction,
         /// The amount, in the order's currency.
         amount: PositiveDecimal<15, 6>,
-        /// How it went, such as `bacs`. For a payment this selects the ERP's journal.
-        method: Text<1, 255>,
+        /// How it went, such as `bacs`. For a payment this selects the ERP's journal. A reversal has
+        /// no method.
+        method: Option<Text<1, 255>>,
+        /// The payment that is reversed. Absent for the payment that was booked by hand.
+        payment_id: Option<Text<1, 64>>,
         /// The reference on the bank statement.
         reference: Option<Text<1, 200>>,
         /// What was paid and not returned when the operator looked. Two operators have two
         /// idempotency keys, so only this keeps both from recording the same money.
-        net_paid: UnsignedDecimal<15, 6>,
+        net_paid: SignedDecimal<15, 6>,
         /// The reason, for the audit log.
         reason: Option<Text<1, 500>>,
     }
@@ -74,85 +84,140 @@ impl Command for RecordMoney {
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let row = lock_order(tx, &self.order_id)?;
-        self.check(&ledger::load(tx.db, &tx.request.tenant_id, &row)?)?;
-        let Transfer {
-            direction,
-            amount,
-            method,
-            reference,
-            reason,
-            ..
-        } = self.transfer;
-        let order_id = self.order_id.to_string();
-        let currency = row.currency;
-        let formatted =
-            Currency::from_code(&currency).map(|currency| currency.format_amount(amount));
-        let (decision, output) = match direction {
-            Direction::Received => {
-                let payment = Payment {
-                    order_id,
-                    amount,
-                    currency,
-                    method,
-                    reference,
-                    paid_at: None,
-                };
-                (
-                    "record payment",
-                    CreatePayment(validated(&payment)?).execute(tx)?,
-                )
-            }
-            Direction::Returned => {
-                let reference = reference
-                    .map(|reference| format!(", {reference}"))
-                    .unwrap_or_default();
-                let refund = Refund {
-                    order_id,
-                    amount,
-                    currency,
-                    external_refund_id: None,
-                    reason: Some(format!("Returned outside the shop: {method}{reference}")),
-                    items: Vec::new(),
-                    refunded_at: None,
-                };
-                (
-                    "record refund",
-                    CreateRefund(validated(&refund)?).execute(tx)?,
-                )
-            }
+        let order = lock_order(tx, &self.order_id)?;
+        let ledger = ledger::load(tx.db, &tx.request.tenant_id, &order)?;
+
+        if ledger.balance().net_paid() != self.transfer.net_paid {
+            let detail = "Another payment or refund was recorded meanwhile. Check that it is not \
+                          the same one.";
+            return Err(self.rejection(Code::PreconditionFailed, detail));
+        }
+
+        let (decision, output) = match self.transfer.direction {
+            Direction::Received => ("record payment", self.record_payment(tx, &ledger)?),
+            Direction::Returned => ("record refund", self.record_returned(tx, &ledger)?),
+            Direction::Reversed => ("record reversal", self.record_reversal(tx, &order)?),
         };
-        audit(
-            tx,
-            decision,
-            &self.order_id,
-            formatted.as_deref(),
-            reason.as_deref(),
-        )?;
+
+        let amount = format_money(self.transfer.amount, &ledger);
+        let reason = self.transfer.reason.as_deref();
+        audit(tx, decision, &self.order_id, Some(&amount), reason)?;
         Ok(output)
     }
 }
 
 impl RecordMoney {
-    fn check(&self, ledger: &Ledger) -> Result<(), Problem> {
-        let reject = |code, detail: &str| Err(Problem::about_order(code, detail, &self.order_id));
-        let net_paid = ledger.balance().net_paid();
-        if net_paid != self.transfer.net_paid {
-            let detail = "Another payment or refund was recorded meanwhile. Check that it is not the same one.";
-            return reject(Code::PreconditionFailed, detail);
+    fn record_payment(
+        &self,
+        tx: &mut Tx<'_>,
+        ledger: &Ledger,
+    ) -> Result<CommandOutput, CommandError> {
+        // The shop reports the first payment, and would be ignored after this one.
+        if ledger.paid().is_zero() {
+            let detail = "Record the first payment of an order in its shop.";
+            return Err(self.rejection(Code::OrderClosed, detail));
         }
-        match self.transfer.direction {
-            // The shop reports the first payment, and would be ignored after this one.
-            Direction::Received if ledger.paid().is_zero() => reject(
-                Code::OrderClosed,
-                "Record the first payment of an order in its shop.",
-            ),
-            Direction::Returned if self.transfer.amount > net_paid => reject(
-                Code::RefundTooHigh,
-                "That is more than the customer has paid and not got back.",
-            ),
-            Direction::Received | Direction::Returned => Ok(()),
+
+        let payment = Payment {
+            order_id: self.order_id.to_string(),
+            amount: self.transfer.amount,
+            currency: ledger.order().currency.clone(),
+            method: self.transfer.method.clone().unwrap_or_default(),
+            reference: self.transfer.reference.clone(),
+            paid_at: None,
+            in_full: None,
+        };
+        CreatePayment(validated(&payment)?).execute(tx)
+    }
+
+    /// Records money that has gone back. If a refund has granted that money already, it is that
+    /// refund's money. Otherwise it is a new refund.
+    fn record_returned(
+        &self,
+        tx: &mut Tx<'_>,
+        ledger: &Ledger,
+    ) -> Result<CommandOutput, CommandError> {
+        // This may be the money of a refund whose question is open. Settling that refund here would
+        // not change net paid, so a second operator could record the same money again.
+        let unanswered = ledger
+            .refunds()
+            .iter()
+            .find(|one| one.returned_via() == ReturnedVia::Unknown && !one.moved().is_zero());
+        if let Some(refund) = unanswered {
+            let detail = format!(
+                "It is not known yet how the money of the refund {} went back. Say that first, \
+                 under 'Payments and refunds'. If this is the same money, record nothing else.",
+                refund.name()
+            );
+            return Err(self.rejection(Code::RefundTooHigh, &detail));
         }
+
+        let Transfer { amount, .. } = self.transfer;
+        let balance = ledger.balance();
+        if amount > balance.net_paid() {
+            let detail = "That is more than the customer has paid and not got back.";
+            return Err(self.rejection(Code::RefundTooHigh, detail));
+        }
+
+        if !balance.still_to_return().is_zero() {
+            let granted = ledger
+                .refunds()
+                .iter()
+                .find(|one| one.unreturned() == amount);
+            if let Some(refund_id) = granted.and_then(|refund| refund.id.clone()) {
+                let via = ReturnedVia::Bank;
+                return ReturnRefund { refund_id, via }.execute(tx);
+            }
+
+            // A new refund would credit the sale again, and leave the old one unreturned.
+            if amount > ledger.refund_due().unwrap_or_default() {
+                let detail = "The customer has yet to get the money of an earlier refund. Record \
+                              that first, with its whole amount.";
+                return Err(self.rejection(Code::RefundTooHigh, detail));
+            }
+        }
+
+        let how: Vec<&str> = [&self.transfer.method, &self.transfer.reference]
+            .into_iter()
+            .filter_map(Option::as_deref)
+            .collect();
+        let refund = Refund {
+            order_id: self.order_id.to_string(),
+            amount,
+            currency: ledger.order().currency.clone(),
+            external_refund_id: None,
+            reason: Some(format!("Returned outside the shop: {}", how.join(", "))),
+            items: Vec::new(),
+            taxes: Vec::new(),
+            refunded_at: None,
+            returned_via: Some(ReturnedVia::Bank),
+        };
+        CreateRefund(validated(&refund)?).execute(tx)
+    }
+
+    fn record_reversal(
+        &self,
+        tx: &mut Tx<'_>,
+        order: &OrderRow,
+    ) -> Result<CommandOutput, CommandError> {
+        let reversal = validated(&Reversal {
+            reference: self.transfer.reference.clone().unwrap_or_default(),
+            amount: self.transfer.amount,
+            reason: self.transfer.reason.clone(),
+            reversed_at: None,
+        })?;
+
+        let payment_id = self.transfer.payment_id.as_deref();
+        let has_message = reverse_payment::reverse(tx, order, payment_id, &reversal)?;
+        Ok(order_output(
+            self.order_id.clone(),
+            order.status,
+            has_message,
+        ))
+    }
+
+    fn rejection(&self, code: Code, detail: &str) -> CommandError {
+        Problem::about_order(code, detail, &self.order_id).into()
     }
 }
 

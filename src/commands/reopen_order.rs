@@ -1,13 +1,15 @@
 //! `orders.reopen`: makes a cancelled order active again, under the same reference in the ERP. An
 //! order that never reached the ERP is exported; otherwise its sale is reopened.
 //!
-//! This command has no route. The inbox submits it. Released reservations stay released.
+//! Released reservations stay released.
 
 use model::ledger::{Ledger, LedgerEvent, StateEvent};
 use model::order::id::ORDER_ID;
 
 use super::create_order::new_order;
-use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order_output};
+use super::{
+    Command, Method, Spec, cause, check_message_limit, is_from_inbox, lock_order, order_output,
+};
 use crate::body::{Body, Empty};
 use crate::connectors::MessageType;
 use crate::id::OrderId;
@@ -45,9 +47,9 @@ impl Command for ReopenOrder {
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let tenant_id = &tx.request.tenant_id;
         let row = lock_order(tx, &self.order_id)?;
-        let reject = |detail: &str| {
-            Err(Problem::about_order(Code::OrderClosed, detail, &row.order_id).into())
-        };
+        let reject =
+            |code, detail: &str| Err(Problem::about_order(code, detail, &row.order_id).into());
+
         let is_exported = tx.has_erp && !lifecycle::was_never_exported(tx.db, tenant_id, &row)?;
         let update = Update::new(
             tx.db,
@@ -55,13 +57,24 @@ impl Command for ReopenOrder {
             &row,
             LedgerEvent::State(StateEvent::Reopened { is_exported }),
         )?;
+
         if row.erased_at.is_some() {
-            return reject("Its personal data was erased.");
+            return reject(Code::OrderClosed, "Its personal data was erased.");
         }
-        if is_exported && update.has_message() && !update.erp.reopens {
-            return reject("This kind of ERP cannot reopen an order.");
+
+        // The inbox decides this from the shop's figures, which may include an edit that follows.
+        if update.after().balance().is_fully_refunded() && !is_from_inbox(tx)? {
+            let detail = "The order is fully refunded. Withdraw a refund first.";
+            return reject(Code::OrderClosed, detail);
+        }
+
+        let has_cancelled_sale = is_exported && row.state().is_cancelled();
+        if has_cancelled_sale && !update.erp.reopens {
+            let detail = "This kind of ERP cannot reopen an order.";
+            return reject(Code::NotSupportedByErp, detail);
         }
         check_message_limit(tx, &row)?;
+
         let has_message = if is_exported {
             update.notify_erp(tx.db, cause(tx))?
         } else {
@@ -81,13 +94,8 @@ impl Command for ReopenOrder {
 /// Queues the order and its money for an ERP that has never had them.
 fn export(tx: &mut Tx<'_>, row: &OrderRow, ledger: &Ledger) -> Result<bool, CommandError> {
     order::replace(tx.db, row, &new_order(tx, &row.order_id, ledger.order()))?;
-    let is_queued = outbox::enqueue_order(
-        tx.db,
-        cause(tx),
-        MessageType::OrderCreated,
-        &row.order_id,
-        ledger.order(),
-    )?;
+    let is_queued =
+        outbox::enqueue_order_again(tx.db, cause(tx), MessageType::OrderCreated, row, ledger)?;
     if is_queued {
         lifecycle::requeue_money(tx, row, ledger)?;
     }

@@ -3,6 +3,7 @@
 
 use diesel::prelude::*;
 
+use crate::connectors;
 use crate::db::schema::{operations, outbox};
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
@@ -15,8 +16,9 @@ use crate::order::{lifecycle, rejected};
 use crate::outbox::{Kind, State};
 use crate::problem::{Code, Links, Problem};
 use crate::store::audit_log::{self, Entry};
-use crate::store::connection::Destination;
+use crate::store::connection::{self, Destination};
 use crate::store::order::{self, OrderRow};
+use crate::store::order_check::queue;
 
 /// The path parameter that names the target.
 pub const OPERATION_ID: &str = "operationId";
@@ -182,8 +184,17 @@ impl Target {
             erp_reference,
             trace_id: &request.trace_id,
             failure: None,
+            may_be_unread: decision != Decision::Retry,
         };
         transition::apply(tx.db, &[transition], request.retention, tx.now)?;
+
+        // The relay does this for the messages that end there.
+        let erp = connection::find(tx.db, &request.tenant_id, Destination::Erp)?;
+        let is_checked = erp.as_ref().is_some_and(connectors::reports_on_request);
+        if is_checked && state != State::Waiting {
+            queue::after_messages(tx.db, &request.tenant_id, &[&self.order.order_id], tx.now)?;
+        }
+
         Ok(status)
     }
 

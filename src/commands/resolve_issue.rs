@@ -1,20 +1,20 @@
 //! `deliveries.resolve`: an operator resolves a shop's webhook event that could not be applied
 //! automatically. The decision goes into the audit log.
 
-use super::{Command, Method, Spec, cause, lock_order};
+use super::{Command, Method, Spec, audit, cause, lock_order};
 use crate::body::{Body, Text, Violations, code};
 use crate::connectors;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::issues::{self, IssueResolution, IssueState, of_erp};
+use crate::issues::{self, Answer, IssueResolution, IssueState, of_erp};
 use crate::json::Json;
-use crate::order::{Update, decision, ledger};
+use crate::order::{Update, decision, ledger, questions, review};
 use crate::problem::{Code, Problem};
 use crate::store::audit_log::{self, Entry};
 use crate::store::order::{OrderRow, save_state};
-use crate::store::order_check;
 use crate::store::shop::OrderKey;
+use crate::store::{order_check, refund};
 
 /// The path parameter with the id from `GET /v1/stuck`.
 pub const DELIVERY_ID: &str = "deliveryId";
@@ -37,23 +37,30 @@ crate::token_enum! {
         Done = "done",
         /// Accept the order's differences from the ERP.
         Accept = "accept",
+        /// Answer a question.
+        Answer = "answer",
     }
 }
 
 crate::body! {
     /// The body of the command.
-    #[rules(require_reason_to_close)]
+    #[rules(require_fields_of_outcome)]
     struct DeliveryResolution {
         /// `again`: process the event again, after fixing the cause. `take`: import an order whose
         /// purchase was in doubt. `done`: close the issue; differences from the ERP stay open if it has
-        /// other causes too. `accept`: close only those differences.
+        /// other causes too. `accept`: close only those differences. `answer`: answer one of its
+        /// `questions`, which no other outcome closes.
         outcome: DeliveryAction,
+        /// One of the question's `answers`. Required with `answer`.
+        answer: Option<Answer>,
+        /// The `subject` of the question. Default: the oldest question that has this answer.
+        subject: Option<Text<1, 255>>,
         /// What was done, for the audit log. Required with `done` and `accept`.
         reason: Option<Text<1, 500>>,
     }
 }
 
-fn require_reason_to_close(body: &Json, violations: &mut Violations) {
+fn require_fields_of_outcome(body: &Json, violations: &mut Violations) {
     let action = body.text("outcome").and_then(DeliveryAction::from_text);
     if matches!(action, Some(DeliveryAction::Done | DeliveryAction::Accept))
         && body.get("reason").is_none()
@@ -63,6 +70,10 @@ fn require_reason_to_close(body: &Json, violations: &mut Violations) {
             code::REQUIRED,
             "A reason is required to close an issue.",
         );
+    }
+
+    if action == Some(DeliveryAction::Answer) && body.get("answer").is_none() {
+        violations.add("/answer", code::REQUIRED, "An answer is required.");
     }
 }
 
@@ -90,6 +101,7 @@ impl Command for ResolveIssue {
             DeliveryAction::Take => (IssueResolution::Import, "waiting", "take"),
             DeliveryAction::Done => (IssueResolution::Close, "done", "done"),
             DeliveryAction::Accept => (IssueResolution::Accept, "done", "accept"),
+            DeliveryAction::Answer => return self.answer_question(tx),
         };
         let order_id = issues::order_of(tx.db, &request.tenant_id, &self.issue_id)?;
         let order = order_id
@@ -102,7 +114,7 @@ impl Command for ResolveIssue {
             resolution,
             request.retention.key_retention,
         )? {
-            let detail = "There is no open shop issue with this id.";
+            let detail = "There is no open shop issue with this id, or it needs an answer.";
             return Err(Problem::new(Code::DeliveryNotStuck, detail).into());
         }
 
@@ -155,6 +167,55 @@ impl Command for ResolveIssue {
     }
 }
 
+impl ResolveIssue {
+    /// Closes the question that has the operator's answer, and applies that answer to the order.
+    fn answer_question(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+        let request = tx.request;
+        let tenant_id = &request.tenant_id;
+        let answer = self.resolution.answer.ok_or_else(no_such_question)?;
+        let subject = self.resolution.subject.as_deref();
+
+        let order_id = issues::order_of(tx.db, tenant_id, &self.issue_id)?;
+        let order = lock_order(tx, &order_id.ok_or_else(no_such_question)?)?;
+        let question = issues::open_question(tx.db, tenant_id, &self.issue_id, answer, subject)?
+            .ok_or_else(no_such_question)?;
+
+        // The ledger may reject the answer, so it is asked before anything is written.
+        let update = match questions::event_of_answer(&question, answer) {
+            Some(event) => Some(Update::new(tx.db, tenant_id, &order, event)?),
+            None => None,
+        };
+
+        let key = OrderKey::of_issues(tenant_id, &order);
+        issues::close_question(tx.db, &key, &question, request.retention.key_retention)?;
+        let reason = self.resolution.reason.as_deref();
+        audit(tx, "answer", &order.order_id, Some(answer.label()), reason)?;
+
+        let has_message = if let Some(update) = update {
+            update.save(tx.db, tx.now)?;
+            update.notify_erp(tx.db, cause(tx))?
+        } else {
+            review(tx.db, tenant_id, &order)?;
+            false
+        };
+
+        Ok(CommandOutput {
+            status: 200,
+            state: "done",
+            id_field: DELIVERY_ID,
+            path: "/v1/stuck".to_owned(),
+            id: self.issue_id,
+            order_id: Some(order.order_id),
+            has_message,
+        })
+    }
+}
+
+fn no_such_question() -> Problem {
+    let detail = "No open question of this issue has that answer.";
+    Problem::new(Code::DeliveryNotStuck, detail)
+}
+
 /// Brings the order in line with its closed issues: its sums include the money that is now booked
 /// by hand, and stopped goods may ship. Returns whether a message was queued.
 fn follow_decision(tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, CommandError> {
@@ -172,6 +233,13 @@ fn follow_decision(tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, CommandErr
     let balance = ledger.balance();
     if order.paid_and_refunded()? != (balance.paid, balance.refunded) {
         save_state(tx.db, tenant_id, order, &ledger, tx.now)?;
+
+        // The payment can show that a refund which counted as waived did move money.
+        for stored in refund::of_order(tx.db, tenant_id, &order.order_id)? {
+            if let Some(entry) = ledger.refund(&stored.refund_id) {
+                refund::save_split(tx.db, &stored, &entry.split)?;
+            }
+        }
     }
     let erp = connectors::capabilities(tx.db, tenant_id)?;
     of_erp::update(tx.db, tenant_id, order, |issues| {

@@ -112,6 +112,18 @@ diesel::table! {
         payment_status -> Nullable<Text>,
         debt -> BigInt,
         booked_by_hand -> Nullable<Text>,
+        reversals -> Nullable<Text>,
+    }
+}
+
+// More columns of `orders`. Diesel takes at most 32 for one table, unless a feature is enabled that
+// makes it much slower to compile.
+diesel::table! {
+    #[sql_name = "orders"]
+    order_sequences (tenant_id, order_id) {
+        tenant_id -> Text,
+        order_id -> Text,
+        last_state_number -> BigInt,
     }
 }
 
@@ -124,6 +136,9 @@ diesel::table! {
         comparison -> Nullable<Text>,
         checked_at -> Nullable<Timestamp>,
         due_at -> Nullable<Timestamp>,
+        requested_at -> Nullable<Timestamp>,
+        failing_since -> Nullable<Timestamp>,
+        invoicing_waits_for -> Nullable<Text>,
     }
 }
 
@@ -311,6 +326,7 @@ diesel::table! {
         document -> Text,
         created_at -> Timestamp,
         split -> Nullable<Text>,
+        withdrawn_at -> Nullable<Timestamp>,
     }
 }
 

@@ -11,6 +11,7 @@ use crate::commands::Command;
 use crate::commands::cancel_order::CancelOrder;
 use crate::commands::record_money::RecordMoney;
 use crate::commands::retry_operation::RetryOperation;
+use crate::commands::return_refund::{REFUND_ID, RecordReturn};
 use crate::issues::dead_letters;
 use crate::problem::{Code, Problem};
 
@@ -87,11 +88,13 @@ pub async fn resolve_shop_issue(context: DeskContext) -> Result<HttpResponse, Pr
     }
     command::resolve_shop_issue(&context, context.field("key"), context.parameter(), outcome)
         .await?;
-    Ok(context.back(if matches!(outcome, "done" | "accept") {
-        "resolve"
-    } else {
-        "recheck"
-    }))
+    Ok(
+        context.back(if matches!(outcome, "done" | "accept" | "answer") {
+            "resolve"
+        } else {
+            "recheck"
+        }),
+    )
 }
 
 /// `POST /desk/orders/{orderId}/cancel`.
@@ -108,6 +111,7 @@ pub async fn record_money(context: DeskContext) -> Result<HttpResponse, Problem>
         "direction",
         "amount",
         "method",
+        "paymentId",
         "reference",
         "netPaid",
         "reason",
@@ -115,5 +119,13 @@ pub async fn record_money(context: DeskContext) -> Result<HttpResponse, Problem>
     let body = command::object(&names.map(|name| (name, context.field(name))));
     let request = command::request(Some((ORDER_ID, context.parameter())), body);
     command::submit::<RecordMoney>(&context, context.field("key"), request).await?;
+    Ok(context.back("money"))
+}
+
+/// `POST /desk/refunds/{refundId}/return`.
+pub async fn record_return(context: DeskContext) -> Result<HttpResponse, Problem> {
+    let body = command::object(&[("returnedVia", context.field("returnedVia"))]);
+    let request = command::request(Some((REFUND_ID, context.parameter())), body);
+    command::submit::<RecordReturn>(&context, context.field("key"), request).await?;
     Ok(context.back("money"))
 }

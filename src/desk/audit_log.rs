@@ -14,6 +14,15 @@ use crate::issues::health::ConnectionId;
 use crate::problem::Problem;
 use crate::store::order::excerpt;
 
+/// The decisions that store an amount or an answer where others store the ERP's number.
+const DECISIONS_WITH_VALUE: [&str; 5] = [
+    "record payment",
+    "record refund",
+    "record reversal",
+    "record return",
+    "answer",
+];
+
 /// Entries per page.
 const LIMIT: i64 = 100;
 
@@ -64,10 +73,8 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
         who: made.client_id,
         what: match &made.erp_reference {
             Some(target) if made.decision == "map" => format!("mapped to {target}"),
-            Some(amount)
-                if matches!(made.decision.as_str(), "record payment" | "record refund") =>
-            {
-                format!("{}: {amount}", decision(&made.decision))
+            Some(value) if DECISIONS_WITH_VALUE.contains(&made.decision.as_str()) => {
+                format!("{}: {value}", decision(&made.decision))
             }
             Some(name) => format!("{} as {name}", decision(&made.decision)),
             None => decision(&made.decision).to_owned(),

@@ -32,6 +32,12 @@ impl BooksSummary {
         })
     }
 
+    /// Whether checks are running, and have had no result.
+    fn has_no_verdict(&self) -> bool {
+        let counts = self.counts;
+        self.checking == Checking::Running && counts.agrees + counts.differs + counts.accepted == 0
+    }
+
     fn answer(&self) -> Badge {
         let VerdictCounts {
             agrees,
@@ -41,6 +47,8 @@ impl BooksSummary {
         } = self.counts;
         if differs > 0 {
             Badge(Tone::Bad, "No")
+        } else if self.checking == Checking::Unsupported {
+            Badge(Tone::Neutral, "Not checked")
         } else if self.checking != Checking::Running || agrees + accepted == 0 {
             Badge(Tone::Neutral, "Unknown")
         } else if not_checked > 0 {

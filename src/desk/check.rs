@@ -1,7 +1,7 @@
 //! The part of an order's page that shows the shop and the ERP side by side.
 
 use askama::Template;
-use model::comparison::{ComparedLine, Comparison, DifferenceKind};
+use model::comparison::{ComparedLine, Comparison, DifferenceKind, Figure};
 use model::ledger::{Balance, DocumentKind, Ledger};
 use rust_decimal::Decimal;
 
@@ -14,10 +14,13 @@ use crate::money::Currency;
 use crate::order::verdicts::{self, Checking};
 use crate::store::audit_log::Decision;
 use crate::store::order::OrderRow;
-use crate::store::order_check::{Check, Verdict};
+use crate::store::order_check::{Check, STAFF, Verdict};
 
 /// Begins the [name of a payout](model::sale::payout_name).
 const PAYOUT: &str = "refund ";
+
+/// Stands in place of a figure that the ERP does not state.
+const NOT_CHECKED: &str = "not checked";
 
 /// The last check of an order.
 #[derive(Template)]
@@ -145,6 +148,55 @@ impl CheckView {
         rows
     }
 
+    /// The tax of each rate on both sides, and its sum.
+    fn taxes(&self, comparison: &Comparison) -> Vec<Row> {
+        if comparison.shop_tax.is_none() {
+            return Vec::new();
+        }
+
+        let mut rows = Vec::new();
+        for tax in &comparison.taxes {
+            let rate = tax.rate.normalize().to_string();
+            rows.push(Row {
+                differs: has(comparison, &[DifferenceKind::Tax], Some(&rate)),
+                ..self.row(&format!("At {rate} %"), Some(tax.shop), tax.erp)
+            });
+        }
+
+        let mut sum = Row {
+            differs: comparison.has(DifferenceKind::RefundTax),
+            is_result: true,
+            ..self.row("Total tax", comparison.shop_tax, comparison.erp_tax)
+        };
+        if comparison.erp_tax.is_none() {
+            NOT_CHECKED.clone_into(&mut sum.erp);
+        }
+        rows.push(sum);
+
+        rows
+    }
+
+    /// The figures that the verdict covers, or those that it does not: `net sale, tax`.
+    fn figures(comparison: &Comparison, are_covered: bool) -> String {
+        let names: Vec<&str> = Figure::ALL
+            .iter()
+            .filter(|figure| comparison.covers(**figure) == are_covered)
+            .map(|figure| match figure {
+                Figure::NetSale => "net sale",
+                Figure::Tax => "tax",
+                Figure::NetPaid => "net paid",
+                Figure::Goods => "goods",
+            })
+            .collect();
+
+        names.join(", ")
+    }
+
+    fn waits_for_setting(&self) -> bool {
+        let awaited = self.check.invoicing_waits_for.as_deref();
+        awaited.is_some_and(|awaited| awaited != STAFF)
+    }
+
     /// Net paid on both sides, after the payments and refunds that explain how it has come about.
     fn payments(&self, comparison: &Comparison) -> Vec<Row> {
         let mut rows = Vec::new();
@@ -187,6 +239,12 @@ impl CheckView {
                     comparison.erp_net_paid,
                 )
             });
+        } else {
+            rows.push(Row {
+                erp: NOT_CHECKED.to_owned(),
+                is_result: true,
+                ..self.row("Net paid", Some(self.balance.net_paid()), None)
+            });
         }
 
         rows
@@ -199,6 +257,7 @@ impl CheckView {
             D::MissingSale => Some("The ERP has no sale for this order."),
             D::ActiveSale => Some("The order is cancelled, and the sale is not."),
             D::CancelledSale => Some("The sale is cancelled, and the customer has goods."),
+            D::UnprovenCancellation => Some("The sale is cancelled, and the order is not."),
             D::NotStopped => Some("The order may not ship, and the ERP ships it."),
             D::NotReleased => Some("The order may ship, and the ERP holds it back."),
             D::OutstandingReturn => {
@@ -208,7 +267,8 @@ impl CheckView {
             D::LostInvoice => Some("The ERP no longer has an invoice that it had posted."),
             D::Payment => Some("A payment has another amount in the ERP."),
             D::Payer => Some("Money is booked on another customer than the invoice."),
-            D::Shortfall | D::Excess | D::NetSale | D::NetPaid => None,
+            D::RefundTax => Some("The tax of a refund is not what its lines imply."),
+            D::Shortfall | D::Excess | D::NetSale | D::Tax | D::NetPaid => None,
         };
 
         let mut remarks: Vec<&str> = comparison
@@ -221,7 +281,7 @@ impl CheckView {
     }
 
     /// The tables, each with its heading.
-    fn tables(&self, comparison: &Comparison) -> [(&'static str, Vec<Row>); 3] {
+    fn tables(&self, comparison: &Comparison) -> [(&'static str, Vec<Row>); 4] {
         let goods = |line: &ComparedLine| Row {
             label: line.name.clone(),
             shop: quantities(&[(line.ordered, "ordered"), (line.credited, "credited")]),
@@ -243,6 +303,7 @@ impl CheckView {
         };
         [
             ("Money", self.amounts(comparison)),
+            ("Tax", self.taxes(comparison)),
             ("Payments", self.payments(comparison)),
             ("Goods", comparison.lines.iter().map(goods).collect()),
         ]
@@ -251,6 +312,10 @@ impl CheckView {
 
 /// `Payment pi_1` or `Refund 117`, from the name in a comparison.
 fn label_of_money(name: &str) -> String {
+    if let Some(reference) = name.strip_prefix("reversal ") {
+        return format!("Reversal {reference}");
+    }
+
     match name.strip_prefix(PAYOUT) {
         Some(refund_id) => format!("Refund {refund_id}"),
         None => format!("Payment {name}"),

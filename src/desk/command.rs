@@ -120,14 +120,19 @@ pub async fn resolve(
     .await
 }
 
-/// Resolves a shop issue with `again`, `take`, `done` or `accept`.
+/// Resolves a shop issue with `again`, `take`, `done`, `accept` or `answer`.
 pub async fn resolve_shop_issue(
     context: &DeskContext,
     key: &str,
     issue_id: &str,
     outcome: &str,
 ) -> Result<(), Problem> {
-    let body = object(&[("outcome", outcome), ("reason", context.field("reason"))]);
+    let body = object(&[
+        ("outcome", outcome),
+        ("answer", context.field("answer")),
+        ("subject", context.field("subject")),
+        ("reason", context.field("reason")),
+    ]);
     submit::<ResolveIssue>(context, key, request(Some((DELIVERY_ID, issue_id)), body)).await
 }
 

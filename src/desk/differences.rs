@@ -122,6 +122,8 @@ fn append_order(
         let is_money = matches!(
             difference.kind,
             DifferenceKind::NetSale
+                | DifferenceKind::Tax
+                | DifferenceKind::RefundTax
                 | DifferenceKind::NetPaid
                 | DifferenceKind::Payment
                 | DifferenceKind::Payer

@@ -16,6 +16,7 @@ use crate::store::order::excerpt;
 
 pub(super) mod bulk;
 pub(super) mod dead_letter_view;
+mod money_in_message;
 pub(super) mod retry_safety;
 pub(super) mod shop_view;
 

@@ -69,6 +69,10 @@ pub fn configure(service: &mut web::ServiceConfig) {
                 request::form(actions::record_money),
             )
             .route(
+                "/refunds/{refundId}/return",
+                request::form(actions::record_return),
+            )
+            .route(
                 "/operations/{operationId}/retry",
                 request::form(actions::retry),
             )

@@ -13,7 +13,7 @@ use super::issues::dead_letter_view::{self, DeadLetterView};
 use super::issues::shop_view::{self, ShopIssuesView};
 use super::layout::Layout;
 use super::links::{Links, Sites};
-use super::money_form::MoneyForm;
+use super::money_form::{self, MoneyForm, ReversalForm};
 use super::queries::{self, Entry};
 use super::request::{DeskContext, ok, render};
 use super::timeline::{self, Line};
@@ -55,6 +55,9 @@ struct Page {
     totals: Vec<totals::Row>,
     transactions: Vec<Transaction>,
     money_forms: Vec<MoneyForm>,
+    /// The methods that a further payment can have.
+    payment_methods: Vec<String>,
+    reversal_forms: Vec<ReversalForm>,
     lines: Vec<Line>,
     row: OrderRow,
     ledger: Ledger,
@@ -72,7 +75,7 @@ struct Delay {
     until: Option<DisplayTime>,
 }
 
-/// A payment, or a refund with a negative amount.
+/// A payment, or a reversal or a refund with a negative amount.
 struct Transaction {
     at: DisplayTime,
     kind: &'static str,
@@ -80,6 +83,8 @@ struct Transaction {
     amount: Decimal,
     /// The part of a refund that gets no credit note.
     repaid: Option<Decimal>,
+    /// Our id of a refund that has bypassed the gateway, and how its money went back.
+    manual_refund: Option<(String, &'static str)>,
 }
 
 impl Delay {
@@ -107,6 +112,14 @@ impl Transaction {
                 [Some(&payment.method), payment.reference.as_ref()],
                 payment.amount,
             ),
+            EventData::Reversal { entry, .. } => (
+                "Reversal",
+                [
+                    Some(&entry.reversal.reference),
+                    entry.reversal.reason.as_ref(),
+                ],
+                -entry.reversal.amount,
+            ),
             EventData::Refund { refund, .. } => {
                 ("Refund", [refund.reason.as_ref(), None], -refund.amount)
             }
@@ -131,6 +144,7 @@ impl Transaction {
             detail,
             amount,
             repaid,
+            manual_refund: entry.and_then(money_form::manual_refund),
         })
     }
 }
@@ -186,6 +200,9 @@ fn read(
         _ => !may_be_in_erp && row.fulfilment == Fulfilment::Open,
     };
     let erp = connection::find(db, tenant_id, Destination::Erp)?;
+    let payment_methods = money_form::payment_methods(&ledger, &events, erp.as_ref());
+    let payments = ledger::payments(db, tenant_id, order_id, &ledger)?;
+    let is_reversal_offered = from_shop.as_ref().is_some_and(shop_view::offers_reversal);
     Ok(Some(Page {
         links: Sites::read(db, tenant_id)?.links(&entry, may_be_in_erp),
         headline: headline(&entry, &dead_letters, &events),
@@ -208,6 +225,12 @@ fn read(
             .collect(),
         money_forms: if layout.may_decide {
             MoneyForm::all(&ledger)
+        } else {
+            Vec::new()
+        },
+        payment_methods,
+        reversal_forms: if layout.may_decide {
+            ReversalForm::all(&ledger, payments, is_reversal_offered)
         } else {
             Vec::new()
         },
@@ -264,9 +287,10 @@ fn stop(ledger: &Ledger) -> Option<&'static str> {
     }
     Some(match ledger.stop()? {
         Stop::Cancelled => "it was to be cancelled, but the ERP declined",
-        Stop::Refunded => "it is refunded in full",
+        Stop::Refunded => "it is fully refunded",
         Stop::AwaitingPayment => "it waits for its payment",
         Stop::Underpaid => "it was raised after its payment, and the rest is unpaid",
+        Stop::PaymentReversed => "a payment was reversed, and the order is not paid in full",
         Stop::OnHold => "it is on hold or marked as refunded in the shop",
     })
 }

@@ -100,6 +100,20 @@ fn line(event: HistoryEvent) -> Line {
                 ..plain
             }
         }
+        EventData::Reversal {
+            client_id,
+            entry,
+            currency,
+        } => {
+            let amount = Currency::from_code(&currency)
+                .map(|currency| currency.format_amount(entry.reversal.amount));
+            Line {
+                title: format!("Payment reversed: {}", amount.unwrap_or_default()),
+                by: client_id,
+                detail: entry.reversal.reference,
+                ..plain
+            }
+        }
         EventData::Refund {
             client_id, refund, ..
         } => {
@@ -149,7 +163,9 @@ fn line(event: HistoryEvent) -> Line {
             let other = match kind {
                 Kind::Erp(_) => "ERP",
                 Kind::Mail => "Mail server",
-                Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp => "Shop",
+                Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp | Kind::RejectedByErp => {
+                    "Shop"
+                }
             };
             let took = ended_at
                 .map(|end| format!(" ({})", span(end - event.at)))

@@ -90,8 +90,10 @@ pub fn of_balance(balance: &Balance) -> Vec<Row> {
             true,
         ),
         ("Paid", unless_zero(Some(balance.paid)), false),
+        ("Reversed", deducted(balance.reversed), false),
         ("Refunded", deducted(balance.refunded), false),
         ("Not paid out", unless_zero(Some(balance.waived)), false),
+        ("Not returned", unless_zero(Some(balance.unreturned)), false),
         ("Net paid", net_paid, true),
         (
             if is_overpaid {

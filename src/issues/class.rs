@@ -158,22 +158,36 @@ fn classify(code: IssueCode) -> IssueClass {
         C::GoodsStopped    => (Ledger, Permanent, Alert, &[]),
         C::GoodsReturned   => (Ledger, Accepts,   Alert, &[]),
 
+        // The goods of a refund
+        C::RefundedGoodsUnclear => (Ledger, Permanent, Alert, &[]),
+
+        // Reversals, and the money of refunds
+        C::PaymentReversed     => (Ledger,  Permanent, Alert,         &[]),
+        C::PaymentInDoubt      => (Ledger,  Permanent, Alert,         &[]),
+        C::RefundMayBeReversal => (Ledger,  Permanent, Alert,         &[]),
+        C::RefundNotReturned   => (Ledger,  Permanent, Alert,         &[]),
+        C::RefundReturnUnknown => (ErpPoll, Permanent, RefundWarning, &[]),
+
         // The comparison
         C::SaleMissing            => (Comparison, Accepts, Alert,         &[]),
         C::ReopenedInErp          => (Comparison, Accepts, Alert,         &[]),
         C::CancelledAfterShipping => (Comparison, Accepts, Alert,         &[ExplainsDifference]),
+        C::CancelledInErp         => (Comparison, Accepts, Alert,         &[ExplainsDifference]),
         C::ShipmentMissing        => (Comparison, Accepts, Alert,         &[]),
         C::DeliveryDiffers        => (Comparison, Accepts, Alert,         &[]),
         C::ShortDelivery          => (Comparison, Accepts, FigureWarning, &[]),
         C::ExcessDelivery         => (Comparison, Accepts, FigureWarning, &[]),
         C::InvoiceMissing         => (Comparison, Accepts, Alert,         &[]),
         C::NetSaleDiffers         => (Comparison, Accepts, FigureWarning, &[]),
+        C::TaxDiffers             => (Comparison, Accepts, FigureWarning, &[]),
         C::PaymentDiffers         => (Comparison, Accepts, FigureWarning, &[]),
 
         // The rest of the poll of the ERP
         C::InvoicingIncomplete => (ErpPoll, Permanent, Alert,         &[]),
+        C::SettingMissing      => (ErpPoll, Temporary, Alert,         &[QuotesError]),
         C::PayoutStopped       => (ErpPoll, Permanent, RefundWarning, &[ExplainsDifference]),
         C::ParcelNotRecorded   => (ErpPoll, Temporary, Alert,         &[QuotesError]),
+        C::ReportInvalid       => (ErpPoll, Temporary, Alert,         &[]),
 
         // Stock
         C::StockUnknown  => (StockSync, Temporary, Alert, &[]),
@@ -324,12 +338,14 @@ mod tests {
                 IssueCode::SaleMissing,
                 IssueCode::ReopenedInErp,
                 IssueCode::CancelledAfterShipping,
+                IssueCode::CancelledInErp,
                 IssueCode::ShipmentMissing,
                 IssueCode::DeliveryDiffers,
                 IssueCode::ShortDelivery,
                 IssueCode::ExcessDelivery,
                 IssueCode::InvoiceMissing,
                 IssueCode::NetSaleDiffers,
+                IssueCode::TaxDiffers,
                 IssueCode::PaymentDiffers,
             ]
         );

@@ -86,8 +86,18 @@ text_enum! {
         PaidNotRefunded = "paid_not_refunded",
         /// The order's total was raised after its payment, and the rest is unpaid.
         PaymentDue = "payment_due",
+        /// A payment was reversed, and the customer owes that money again.
+        PaymentReversed = "payment_reversed",
+        /// The shop has put a paid order on hold after it had shipped, perhaps for a dispute.
+        PaymentInDoubt = "payment_in_doubt",
+        /// A question: is a refund that bypassed the gateway the same money as a reversal?
+        RefundMayBeReversal = "refund_may_be_reversal",
+        /// A question: the money of a refund has not gone back. How was it returned since?
+        RefundNotReturned = "refund_not_returned",
         /// The order is not cancelled, and may not ship.
         GoodsStopped = "goods_stopped",
+        /// A question: is a refund of a partly shipped line for shipped or for unshipped pieces?
+        RefundedGoodsUnclear = "refunded_goods_unclear",
         /// The ERP has received a return.
         GoodsReturned = "goods_returned",
         /// The ERP has no sale for an order that it had confirmed.
@@ -96,6 +106,8 @@ text_enum! {
         ReopenedInErp = "reopened_in_erp",
         /// The sale is cancelled in the ERP, and goods have left.
         CancelledAfterShipping = "cancelled_after_shipping",
+        /// The sale is cancelled in the ERP, which does not say whether goods have left.
+        CancelledInErp = "cancelled_in_erp",
         /// The ERP no longer has a shipment that it has reported, and may ship those goods again.
         ShipmentMissing = "shipment_missing",
         /// The ERP ships an order that has to wait, or holds back one that may ship.
@@ -108,14 +120,22 @@ text_enum! {
         InvoiceMissing = "invoice_missing",
         /// The ERP's invoices less its credit notes are not the order's net sale.
         NetSaleDiffers = "net_sale_differs",
+        /// The ERP's documents have another tax than the order.
+        TaxDiffers = "tax_differs",
         /// The money in the ERP is not the order's net paid, or is booked on another customer.
         PaymentDiffers = "payment_differs",
         /// Automatic invoicing has left an invoice or a credit note to staff.
         InvoicingIncomplete = "invoicing_incomplete",
+        /// Invoices stay drafts until a setting of the ERP connection is made.
+        SettingMissing = "setting_missing",
         /// The service has left the payout of a refund to staff.
         PayoutStopped = "payout_stopped",
+        /// A question: how did the money of a refund go back? Its payout waits for the answer.
+        RefundReturnUnknown = "refund_return_unknown",
         /// A parcel or its tracking number could not be recorded.
         ParcelNotRecorded = "parcel_not_recorded",
+        /// The ERP's report of the sale breaks the contract, so nothing of it is used.
+        ReportInvalid = "report_invalid",
         /// The stock sync has no figure for products whose stock the shop manages.
         StockUnknown = "stock_unknown",
         /// The shop did not change the stock of some products.

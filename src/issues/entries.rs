@@ -58,6 +58,11 @@ impl ShopIssues {
             .join(" ")
     }
 
+    /// The issues that only an answer closes.
+    pub fn questions(&self) -> impl Iterator<Item = &Issue> {
+        self.issues.iter().filter(|issue| issue.code.is_question())
+    }
+
     /// Whether an operator can resolve the entry by importing its order as it is.
     #[must_use]
     pub fn allows_import(&self) -> bool {

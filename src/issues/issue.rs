@@ -5,7 +5,7 @@ use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::IssueCode;
+use super::{Choice, IssueCode};
 use crate::db::Timestamp;
 use crate::money::Currency;
 
@@ -37,6 +37,9 @@ pub struct Params {
     /// The message of the shop, the connector or the rejected command.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
+    /// The answers to the question with which `detail` ends, each with its next step.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub choices: Vec<Choice>,
     /// The old and new values of a changed order.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<OrderChange>,

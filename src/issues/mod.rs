@@ -9,6 +9,7 @@
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 
+mod choice;
 mod class;
 mod code;
 pub mod dead_letters;
@@ -16,23 +17,29 @@ pub mod entries;
 pub mod health;
 mod issue;
 mod list;
+pub mod of_connection;
 pub mod of_erp;
 mod of_inbox;
 pub mod of_shop;
+mod question;
 mod rechecks;
 mod resolution;
 mod stored;
 mod text;
 
+pub use choice::Choice;
 pub use code::IssueCode;
 use dead_letters::{DeadLetter, DeadLetterCursor};
 pub use entries::{ShopIssues, open_of_order, order_of};
 pub use issue::{Issue, Params, refund_subject};
 pub use list::IssueList;
 pub use of_inbox::{on_cancel_rejected, raise, replace};
+pub use question::Answer;
 pub(crate) use rechecks::recheck_shop;
 pub use rechecks::{changed_orders, recheck, recheck_if};
-pub use resolution::{IssueResolution, acceptance, booked_by_closing, resolve};
+pub use resolution::{
+    IssueResolution, acceptance, booked_by_closing, close_question, open_question, resolve,
+};
 pub use stored::{IssueState, exists_for, of_order, orders_with};
 
 /// An entry of the list, from either source.

@@ -6,7 +6,7 @@ use diesel::prelude::*;
 
 use super::rechecks::evaluate_again;
 use super::stored::{IssueRow, is_open, open_rows_of_order, rows_of_order, to_json};
-use super::{Issue, IssueCode, IssueState, Params};
+use super::{Answer, Issue, IssueCode, IssueState, Params};
 use crate::db::schema::issues;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
@@ -14,6 +14,7 @@ use crate::on_db;
 use crate::store::audit_log::{self, Decision};
 use crate::store::order::OrderRow;
 use crate::store::order::booked_by_hand::{self, ManualBooking, ManualKind};
+use crate::store::order_check;
 use crate::store::shop::events::{self, Source};
 use crate::store::shop::{OrderKey, snapshots};
 
@@ -41,13 +42,7 @@ pub fn resolve(
     resolution: IssueResolution,
     retention: Duration,
 ) -> Result<bool, DbError> {
-    let row: Option<IssueRow> = on_db!(&mut *db, conn => issues::table
-        .find((tenant_id, issue_id))
-        .filter(is_open())
-        .select(IssueRow::as_select())
-        .first(conn)
-        .optional())?;
-    let Some(row) = row else {
+    let Some(row) = open_row(db, tenant_id, issue_id)? else {
         return Ok(false);
     };
     let forget_at = db.now()? + retention;
@@ -57,6 +52,11 @@ pub fn resolve(
         return match resolution {
             IssueResolution::Close => close(db, &row, forget_at),
             IssueResolution::Accept => Ok(false),
+            // Staff may have mended the cause in the ERP, which changes none of the sales.
+            IssueResolution::Retry if row.code == IssueCode::SettingMissing => {
+                order_check::make_waiting_due(db, tenant_id)?;
+                Ok(true)
+            }
             IssueResolution::Retry | IssueResolution::Import => Ok(true),
         };
     };
@@ -76,8 +76,68 @@ pub fn resolve(
     }
 }
 
-/// Closes either an order's differences or its other issues, never both. Returns whether it has
-/// closed any issue.
+fn open_row(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    issue_id: &str,
+) -> Result<Option<IssueRow>, DbError> {
+    Ok(on_db!(db, conn => issues::table
+        .find((tenant_id, issue_id))
+        .filter(is_open())
+        .select(IssueRow::as_select())
+        .first(conn)
+        .optional())?)
+}
+
+/// The oldest open question that has this answer, in the entry that `issue_id` represents. A
+/// `subject` chooses among several. The order must be locked.
+pub fn open_question(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    issue_id: &str,
+    answer: Answer,
+    subject: Option<&str>,
+) -> Result<Option<Issue>, DbError> {
+    let Some(newest_shown) = open_row(db, tenant_id, issue_id)? else {
+        return Ok(None);
+    };
+    let Some(key) = newest_shown.order_key() else {
+        return Ok(None);
+    };
+
+    let question = open_rows_of_order(db, &key)?
+        .into_iter()
+        .filter(|row| row.created_at <= newest_shown.created_at)
+        .filter(|row| row.code.answers().contains(&answer))
+        .filter(|row| subject.is_none_or(|subject| row.subject == subject))
+        .min_by_key(|row| (row.created_at, row.issue_id.clone()));
+    question.as_ref().map(IssueRow::issue).transpose()
+}
+
+/// Closes a question that an operator has answered. The order must be locked. The closed question
+/// is remembered for at least `retention`.
+pub fn close_question(
+    db: &mut Db,
+    key: &OrderKey,
+    question: &Issue,
+    retention: Duration,
+) -> Result<(), DbError> {
+    let forget_at = db.now()? + retention;
+    let open = open_rows_of_order(db, key)?;
+
+    for row in open.iter().filter(|row| row.is(question)) {
+        close(db, row, forget_at)?;
+    }
+
+    // The order's snapshot is kept while an issue is open. After the last one, it may expire.
+    if open.iter().all(|row| row.is(question)) {
+        snapshots::keep_until(db, key, forget_at)?;
+    }
+    Ok(())
+}
+
+/// Closes either an order's differences or its other issues, never both, and never a question.
+/// Returns whether it has closed any issue.
 ///
 /// `newest_shown_at` is when the newest issue on the operator's page was raised.
 fn close_issues_of_order(
@@ -94,7 +154,8 @@ fn close_issues_of_order(
     // refund from the ERP for ever.
     let shown = open
         .into_iter()
-        .filter(|row| row.created_at <= newest_shown_at);
+        .filter(|row| row.created_at <= newest_shown_at)
+        .filter(|row| !row.code.is_question());
     let (differences, other_issues): (Vec<IssueRow>, Vec<IssueRow>) =
         shown.partition(|row| row.code.is_difference());
 
@@ -158,10 +219,10 @@ fn close(db: &mut Db, row: &IssueRow, forget_at: Timestamp) -> Result<bool, DbEr
         issues::forget_at.eq(expires_at),
     );
 
-    let open_row = issues::table
+    let still_open = issues::table
         .find((&row.tenant_id, &row.issue_id))
         .filter(is_open());
-    let updated = on_db!(&mut *db, conn => diesel::update(open_row).set(values).execute(conn))?;
+    let updated = on_db!(&mut *db, conn => diesel::update(still_open).set(values).execute(conn))?;
     if updated == 0 {
         return Ok(false);
     }

@@ -1,7 +1,7 @@
 //! Renders the text of an issue from its code and its parameters. The text is not stored, so it can
 //! be reworded freely.
 
-use super::{Issue, IssueCode};
+use super::{Choice, Issue, IssueCode};
 
 impl Issue {
     /// The [main text](Issue::main_text), followed by the [technical one](Issue::technical_text).
@@ -14,10 +14,22 @@ impl Issue {
         }
     }
 
-    /// Tells the operator what has happened and what to do. The text has up to four parts: what has
-    /// happened, the detail, the advice, and the ERP's number of the sale.
+    /// Tells the operator what has happened and what to do: the [statement](Issue::statement),
+    /// followed by each of its choices.
     #[must_use]
     pub fn main_text(&self) -> String {
+        let mut parts = vec![self.statement()];
+        for Choice { answer, step } in self.offered_choices() {
+            parts.push(format!("{answer}: {step}."));
+        }
+
+        parts.join(" ")
+    }
+
+    /// The main text without its choices, for which the desk has buttons. It has up to four parts:
+    /// what has happened, the detail, the advice or the question, and the ERP's number of the sale.
+    #[must_use]
+    pub fn statement(&self) -> String {
         // An issue of version 0.1 has its whole text instead of parameters.
         if let Some(whole_text) = &self.params.text {
             return whole_text.clone();
@@ -36,7 +48,13 @@ impl Issue {
         parts.push(advice.to_owned());
 
         if let Some(erp_reference) = &self.params.erp_reference {
-            parts.push(format!("The sale is {erp_reference}."));
+            // A question has to stay next to its answers.
+            let place = if self.offered_choices().is_empty() {
+                parts.len()
+            } else {
+                1
+            };
+            parts.insert(place, format!("The sale is {erp_reference}."));
         }
 
         parts.retain(|part| !part.is_empty());
@@ -111,7 +129,7 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
     const STOP_THE_GOODS: &str = "Stop the goods in the ERP, or ask the customer to return them.";
     const IMPORT: &str = "If the order is to be delivered, import it.";
     const BOOK_PAYMENT: &str = "Book the payment in the ERP by hand, unless the ERP has it.";
-    const CHANGE_BY_HAND: &str = "Change it in the ERP by hand, or cancel it here.";
+    const STILL_WANTED: &str = "Is the order to be delivered?";
 
     match code {
         C::InternalError => (
@@ -177,10 +195,13 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "If not, import it. If it was entered by hand, make any change there too, and choose \
              Done.",
         ),
-        C::OrderChanged => ("The shop has changed the order: {value}.", CHANGE_BY_HAND),
+        C::OrderChanged => (
+            "The shop has changed the order: {value}.",
+            "Change it in the ERP by hand.",
+        ),
         C::ChangeConflict => (
             "The shop has changed the order: {value}. It was also corrected here.",
-            CHANGE_BY_HAND,
+            "Check which version is right, and give the sale that version by hand.",
         ),
         C::ChangeReverted => (
             "The shop has reverted its change of the order.",
@@ -192,28 +213,26 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         ),
         C::OrderDeleted => (
             "The shop has deleted the order, which is still being delivered.",
-            "To stop the delivery, cancel it here.",
+            STILL_WANTED,
         ),
         C::OrderReopened => (
             "The order is active in the shop again, but cancelled here.",
-            "If it is to be delivered, create a new order in the shop. If not, return any payment.",
+            STILL_WANTED,
         ),
         C::ReopenWaiting => (
             "The order is active in the shop again, and is not reopened yet.",
             "",
         ),
-        C::PaymentFailed => (
-            "The payment has failed in the shop, and the order is still being delivered.",
-            "Check the payment. To stop the goods, cancel the order in the shop.",
-        ),
+        C::PaymentFailed => ("The payment has failed in the shop.", ""),
         C::RefundedGoodsOpen => (
             "The shop has refunded goods that have not shipped, and the ERP still has them on the \
              delivery.",
             "Remove them from the delivery, and make sure that they are credited only once.",
         ),
         C::CancelRejected => (
-            "The order was called off, but it could not be cancelled.",
-            "Reverse any invoice, and cancel the sale.",
+            "The order is not to be delivered, but it could not be cancelled.",
+            "Then cancel the sale in the ERP. Reverse its invoice only as far as no refund is going \
+             to credit it.",
         ),
         C::RefundedButShipped => (
             "The order is refunded in the shop, and goods have been shipped.",
@@ -242,16 +261,17 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         ),
         C::RefundAwaitingDetails => (
             "The shop has a refund{amount}, but its lines cannot be fetched.",
-            "This is retried automatically. Choose Done only if you write the credit note \
-             yourself.",
+            "This is retried automatically. Choose Done only if you book the refund yourself.",
         ),
         C::RefundNotSent => (
             "The shop has a refund{amount} that was not sent.",
-            "Make sure that the ERP has a credit note for it.",
+            "Book it in the ERP by hand, unless the ERP has it. It gets no credit note as far as \
+             it returns an overpayment.",
         ),
         C::RefundsUnreadable => (
             "The shop has {value} refunds of this order: too many, or one is unreadable.",
-            "Make sure that the ERP has a credit note for each.",
+            "Book those by hand that the ERP lacks. A refund gets no credit note as far as it \
+             returns an overpayment.",
         ),
         C::RefundsHidden => (
             "The order is refunded and in the shop's trash, where refunds are hidden.",
@@ -264,8 +284,8 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         ),
         C::RefundDeleted => (
             "The shop has deleted its refund {value}.",
-            "Delete the credit note in the ERP. If the refund still waits at the desk, give it up \
-             there.",
+            "Cancel its credit note in the ERP, or reverse it if it is posted. If the refund still \
+             waits at the desk, give it up there.",
         ),
         C::PaidNotRefunded => (
             "The customer has paid for something that is not delivered{amount}.",
@@ -273,30 +293,60 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         ),
         C::PaymentDue => (
             "The order was raised after its payment, and the rest is unpaid{amount}.",
-            "Collect it and record it on the order's page, or take the change back. Done lets the \
-             order ship unpaid.",
+            "Collect it, and record it on the order's page. Done lets the order ship unpaid.",
         ),
-        C::GoodsStopped => (
-            "The order may not ship: {value}.",
-            "Resume it in the shop if it is to be delivered, or cancel it.",
+        C::PaymentReversed => (
+            "A payment was reversed, so the customer owes money again{amount}.",
+            "If that money comes after all, record it as a further payment. If it does not, and \
+             nothing has shipped, cancel the order. Done accepts the loss, and lets any open goods \
+             ship unpaid.",
+        ),
+        C::PaymentInDoubt => (
+            "The order is paid and shipped, and has been put on hold. Is its payment disputed?",
+            "If the customer has taken the money back, record the reversal, and refund nothing. If \
+             the money stays with you, end the hold in the shop.",
+        ),
+        C::RefundMayBeReversal => (
+            "A payment was reversed, and the shop also has the refund {value}{amount}, which did \
+             not go through the gateway.",
+            "Does that refund only record the reversal, or has the customer got both?",
+        ),
+        C::RefundNotReturned => (
+            "The customer has not got the money of the refund {value}{amount}.",
+            "Return it by bank or in the payment provider's dashboard, and then say which. Make no \
+             second refund in the shop: it would be credited too.",
+        ),
+        C::RefundReturnUnknown => (
+            "The shop has made the refund {value}{amount} without calling the payment gateway, so \
+             its payout is not booked.",
+            "How did the customer get that money?",
+        ),
+        C::GoodsStopped => ("The order may not ship: {value}.", STILL_WANTED),
+        C::RefundedGoodsUnclear => (
+            "The shop has refunded {value}, and only a part of that line has shipped.",
+            "Is the refund for delivered goods, such as a broken piece, or for goods that have not \
+             left? Until you answer, it counts for goods that have not left.",
         ),
         C::GoodsReturned => (
             "The ERP has received the return {value}.",
-            "Refund those goods in the shop, or send a replacement.",
+            "What does the customer get for those goods?",
         ),
         C::SaleMissing => (
             "The ERP does not show a sale for this order. It was deleted, or lost in a restore.",
-            "If it has yet to ship, have an administrator export it again, or cancel it. If it is \
-             cancelled, reverse any invoice. Then, or if the sale was entered by hand, accept \
-             this.",
+            "",
         ),
         C::ReopenedInErp => (
             "The order is cancelled, but its sale is active in the ERP.",
-            "Reopen the order in the shop, or cancel the sale again.",
+            STILL_WANTED,
+        ),
+        C::CancelledInErp => (
+            "The sale is cancelled in the ERP, which does not say whether goods have left.",
+            "If none have, cancel the order. Otherwise refund in the shop what the customer does \
+             not keep.",
         ),
         C::CancelledAfterShipping => (
             "The sale is cancelled in the ERP, but goods have been shipped.",
-            "Refund in the shop what the customer does not keep.",
+            "Does the customer keep them?",
         ),
         C::ShipmentMissing => (
             "The ERP had shipped {value}, and no longer shows that. Was it restored from a backup?",
@@ -319,9 +369,19 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
              taken, use the next one.",
         ),
         C::NetSaleDiffers => ("The ERP's books differ from the order{amount}.", ""),
+        C::TaxDiffers => ("The tax in the ERP differs from the order.", ""),
+        C::SettingMissing => (
+            "Invoices stay drafts, because {value}.",
+            "Have an administrator make the setting. The service then posts those drafts by \
+             itself.",
+        ),
         C::PaymentDiffers => ("The payments in the ERP differ from the order.", ""),
         C::InvoicingIncomplete => ("The order cannot be invoiced automatically.", ""),
         C::PayoutStopped => ("A refund is not booked as paid out.", ""),
+        C::ReportInvalid => (
+            "The ERP's report of this sale is invalid, so the order is not checked.",
+            "Have the ERP's receiver corrected. The order is then checked again.",
+        ),
         C::ParcelNotRecorded => (
             "The parcel {value} did not reach the shop.",
             "Enter it in the shop by hand.",
@@ -371,8 +431,9 @@ mod tests {
             .detail("it is too high");
         assert_eq!(
             issue.text(),
-            "The shop has a refund (5.00 EUR) that was not sent. It is too high. Make sure that the \
-             ERP has a credit note for it."
+            "The shop has a refund (5.00 EUR) that was not sent. It is too high. Book it in the \
+             ERP by hand, unless the ERP has it. It gets no credit note as far as it returns an \
+             overpayment."
         );
     }
 }

@@ -11,12 +11,14 @@ use model::body::Body;
 use model::booking::{Booking, BookingOptions, NextBooking, Obstacle, next_booking};
 use model::comparison::Comparison;
 use model::ledger::{DocumentKind, Ledger};
-use model::sale::{MoneyOrigin, Sale, payout_name};
+use model::sale::{DocumentOrigin, MoneyOrigin, Sale, payout_name};
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
 use super::differences::format_money;
 use super::lifecycle::Sender;
+use super::tax_issues;
+use super::{decision, money_issues};
 use crate::connectors::bookkeeping::{Bookkeeping, BookkeepingRequest};
 use crate::connectors::{Content, MessageType, Notice};
 use crate::db::schema::outbox;
@@ -139,7 +141,11 @@ pub fn options(
     // The customer has the invoice that the ERP has lost, and must not get a second one.
     let has_lost_invoice = last.is_some_and(|last| !last.lost_invoices.is_empty());
 
+    // The answer about an unclear refund can change its credit note, and can make more goods ship.
+    let awaits_answer = !ledger.unclear_refunds().is_empty();
+
     let invoices = bookkeeping.invoices_at(recorded.order_at)
+        && !awaits_answer
         && (is_invoice_due || is_invoiced_and_has_payment)
         && !has_lost_invoice;
 
@@ -149,7 +155,7 @@ pub fn options(
     let mut credit_notes = Vec::new();
     let mut payouts = Vec::new();
     for refund in &recorded.refunds {
-        if is_invoiced && bookkeeping.invoices_at(refund.at) {
+        if is_invoiced && !awaits_answer && bookkeeping.invoices_at(refund.at) {
             credit_notes.push(refund.id.clone());
         }
         if has_booked_payment && refund.is_of_shop && bookkeeping.pays_out_at(refund.at) {
@@ -176,10 +182,13 @@ fn has_posted_invoice(sale: &Sale) -> bool {
 
 /// Whether the service has booked a payment of the order, even if the ERP no longer has it.
 fn has_booked_payment(sale: &Sale, last: Option<&Comparison>) -> bool {
-    let mut bookings = sale.money.iter().flat_map(|money| &money.bookings);
+    has_our_payment(sale) || last.is_some_and(|last| !last.payments.is_empty())
+}
 
+/// Whether the sale shows a payment that the service has booked, even as cancelled.
+fn has_our_payment(sale: &Sale) -> bool {
+    let mut bookings = sale.money.iter().flat_map(|money| &money.bookings);
     bookings.any(|booking| matches!(booking.origin, MoneyOrigin::Payment { .. }))
-        || last.is_some_and(|last| !last.payments.is_empty())
 }
 
 /// The message that asks the ERP for the missing `step`, and for all that follows it. Two requests
@@ -194,7 +203,13 @@ pub fn request(
     // Unassigned money is left out, because it changes with the bookings of other orders.
     let money = sale.money.as_ref();
     let own_money = money.map(|money| (&money.bookings, &money.open_items));
-    let figures = format!("{step:?} {own_money:?} {}", comparison.to_json());
+
+    // A second setting changes no figure, but it does change the details of the draft.
+    let documents = sale.books.iter().flat_map(|books| &books.documents);
+    let details: Vec<_> = documents.map(|document| &document.details).collect();
+
+    let compared = comparison.to_json();
+    let figures = format!("{step:?} {own_money:?} {details:?} {compared}");
 
     BookkeepingRequest {
         invoices: options.invoices,
@@ -214,6 +229,7 @@ fn digest(text: &str) -> String {
 pub fn issues(obstacles: &[Obstacle], ledger: &Ledger, sale: &Sale) -> Vec<Issue> {
     let mut issues = Vec::new();
     let mut stopped_payouts = Vec::new();
+    let mut stopped_amount = Decimal::ZERO;
     let mut about_payouts = Vec::new();
 
     for obstacle in obstacles {
@@ -224,7 +240,14 @@ pub fn issues(obstacles: &[Obstacle], ledger: &Ledger, sale: &Sale) -> Vec<Issue
             }
             | Obstacle::NoJournalCovers { refund_id, amount } => {
                 stopped_payouts.push(format!("{refund_id} {}", amount.normalize()));
-                about_payouts.push(advice);
+                stopped_amount += *amount;
+                about_payouts.push((advice, choices(obstacle)));
+            }
+            Obstacle::ReturnUnknown { refund_id, amount } => {
+                issues.extend(ask_how_returned(refund_id, *amount, ledger));
+            }
+            Obstacle::Unproven { kind, flaw } => {
+                issues.push(tax_issues::issue_of_flaw(*kind, flaw, ledger));
             }
             Obstacle::DraftInvoice
             | Obstacle::PartlyInvoiced
@@ -237,55 +260,109 @@ pub fn issues(obstacles: &[Obstacle], ledger: &Ledger, sale: &Sale) -> Vec<Issue
 
     // The payouts are the subject, so closing the issue does not hide a later one. The detail names
     // the first payout, and moves on to the next when staff have dealt with that one.
-    if let Some(advice) = about_payouts.first() {
+    if let Some((advice, choices)) = about_payouts.first() {
         let subject = digest(&stopped_payouts.join("\n"));
-        let issue = Issue::new(IssueCode::PayoutStopped).subject(&subject);
-        issues.push(issue.detail(advice));
+        let issue = decision::issue_about_amount(IssueCode::PayoutStopped, stopped_amount, ledger);
+        issues.push(issue.subject(&subject).detail(advice).choices(choices));
     }
 
     issues
+}
+
+/// The question how `amount` of a refund went back to the customer.
+fn ask_how_returned(refund_id: &str, amount: Decimal, ledger: &Ledger) -> Option<Issue> {
+    let refund = ledger.refund(refund_id)?;
+    money_issues::about_refund(IssueCode::RefundReturnUnknown, refund, amount, ledger)
 }
 
 /// Says what an obstacle is, and what staff are to do about it.
 fn advice(obstacle: &Obstacle, ledger: &Ledger, sale: &Sale) -> String {
     let advice = match obstacle {
         Obstacle::DraftInvoice => {
-            "Its invoice is a draft that does not give the net sale, or that staff are working on. \
-             Correct and post it."
+            "Its invoice is a draft that staff have made or reset. Correct and post it."
+        }
+        Obstacle::PartlyInvoiced if credits_deleted_refund(ledger, sale) => {
+            "The shop has deleted a refund whose credit note is posted. Reverse that credit note."
         }
         Obstacle::PartlyInvoiced => {
-            "It is no longer invoiced in full. If the shop has deleted a refund, reverse its \
-             credit note. Otherwise invoice the rest in the ERP."
+            "It is no longer invoiced in full. Invoice the rest in the ERP."
+        }
+        Obstacle::NotInvoiced if has_unlinked_invoice(sale) => {
+            "It has shipped, and staff have written an invoice for it apart from the sale. Make no \
+             second one, and choose Done."
         }
         Obstacle::NotInvoiced => {
-            "It has shipped, and its sale has no invoice. If staff have written one apart from the \
-             sale, accept this. Otherwise check the delivered quantities, and invoice it in the \
-             ERP."
+            "It has shipped, and its sale has no invoice. Check the delivered quantities, and \
+             invoice it in the ERP."
         }
+        // This issue is raised only if the books agree with that draft, so the draft is needed.
         Obstacle::DraftCreditNote => {
-            "A credit note that staff have made or reset is still a draft. Post or cancel it."
+            "A credit note that staff have made or reset is still a draft. Post it."
         }
         Obstacle::PossiblyPaidOut {
             amount, bookings, ..
         } => {
             return format!(
-                "The customer has got {} back, and staff may have booked that already as {}. If \
-                 that is this refund, match it with the order's open credit note or payment, or \
-                 give it the sale's number as its memo. If not, match it with what it belongs to, \
-                 and the service then books the refund.",
+                "The customer has got {} back, and staff may have booked that already as {}. Is \
+                 that booking this refund?",
                 format_money(*amount, ledger),
                 bookings.join(", "),
             );
         }
+        // The issues of these have texts of their own.
+        Obstacle::ReturnUnknown { .. } | Obstacle::Unproven { .. } => "",
         Obstacle::NoJournalCovers { refund_id, amount } => {
-            return format!(
-                "The refund is more than is left in the journal of the order's payment. {}",
-                pay_out_by_hand(refund_id, *amount, ledger, sale),
-            );
+            let cause = if has_our_payment(sale) {
+                "The refund is more than is left in the journal of the order's payment."
+            } else {
+                "Staff have replaced the payment that the service had booked, so staff must book \
+                 the payout too."
+            };
+            let next_step = pay_out_by_hand(refund_id, *amount, ledger, sale);
+            return format!("{cause} {next_step}");
         }
     };
 
     advice.to_owned()
+}
+
+/// The answers to the question with which the advice for an obstacle ends, if it has one.
+fn choices(obstacle: &Obstacle) -> &'static [(&'static str, &'static str)] {
+    if !matches!(obstacle, Obstacle::PossiblyPaidOut { .. }) {
+        return &[];
+    }
+
+    &[
+        ("Yes", "give it the sale's number as its memo"),
+        (
+            "No",
+            "match it with what it belongs to, so that the service can book the refund",
+        ),
+    ]
+}
+
+/// Whether the posted credit note of a refund that the shop has deleted still stands.
+fn credits_deleted_refund(ledger: &Ledger, sale: &Sale) -> bool {
+    let documents = sale.books.iter().flat_map(|books| &books.documents);
+
+    let mut sum = Decimal::ZERO;
+    for document in documents.filter(|document| document.is_posted()) {
+        let concerns_deleted_refund = match &document.origin {
+            DocumentOrigin::Refund { refund_id, .. } => ledger.refund(refund_id).is_none(),
+            DocumentOrigin::ReversedCredit => true,
+            _ => false,
+        };
+        if concerns_deleted_refund {
+            sum += document.signed_total();
+        }
+    }
+
+    sum < Decimal::ZERO
+}
+
+fn has_unlinked_invoice(sale: &Sale) -> bool {
+    let books = sale.books.as_ref();
+    books.is_some_and(|books| books.has_unlinked_invoice)
 }
 
 /// Tells staff how to book a payout so that the service recognises it.
@@ -311,6 +388,11 @@ pub fn issue_of_missing_step(step: &Booking, ledger: &Ledger, sale: &Sale) -> Is
             IssueCode::InvoicingIncomplete,
             "Invoice the sale in the ERP.".to_owned(),
         ),
+        Booking::ApplySettings { .. } => (
+            IssueCode::InvoicingIncomplete,
+            "Give the draft invoice the taxes and accounts that the settings choose, and post it."
+                .to_owned(),
+        ),
         Booking::AddRounding { .. } | Booking::Post { .. } => (
             IssueCode::InvoicingIncomplete,
             "Post the draft invoice or credit note in the ERP.".to_owned(),
@@ -327,9 +409,11 @@ pub fn issue_of_missing_step(step: &Booking, ledger: &Ledger, sale: &Sale) -> Is
 
     // The step is the subject, so an issue that an operator has closed earlier does not hide it.
     let detail = format!("The service has tried once, and does not try again. {advice}");
-    Issue::new(code)
-        .subject(&digest(&format!("{step:?}")))
-        .detail(&detail)
+    let issue = match step {
+        Booking::PayOut(payout) => decision::issue_about_amount(code, payout.amount, ledger),
+        _ => Issue::new(code),
+    };
+    issue.subject(&digest(&format!("{step:?}"))).detail(&detail)
 }
 
 /// Where the bookkeeping of an order stands.
@@ -430,7 +514,10 @@ impl ComparedOrder<'_> {
             command: COMMAND,
             trace_id: &uuid::Uuid::new_v4().simple().to_string(),
         };
-        if sender.enqueue(db, self.order, notice)?.is_none() {
+        if sender
+            .enqueue(db, self.order, notice, self.ledger)?
+            .is_none()
+        {
             return Ok(BookkeepingProgress::COMPLETE);
         }
 

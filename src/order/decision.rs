@@ -4,17 +4,21 @@
 
 use model::ledger::{
     CancelledBy, Fulfilment, Ledger, LedgerEvent, LedgerRejection, OrderState, RefundEntry,
-    StateEvent, Stop,
+    RefundedGoods, StateEvent, Stop,
 };
 use model::order::diff::{self, ChangedField, OrderChange};
 use rust_decimal::Decimal;
 
-use crate::connectors::{Capabilities, MessageType};
+use super::money_issues;
+use crate::connectors::{Capabilities, DesiredState, MessageType};
 use crate::issues::{Issue, IssueCode, IssueList, IssueState};
 use crate::money::{Currency, exact};
 
 /// The subject of [`IssueCode::CancelRejected`] if an operator, and not the shop, has cancelled.
 const BY_OPERATOR: &str = "operator";
+
+/// The subject of [`IssueCode::CancelRejected`] if a shop has cancelled through the API.
+const BY_CLIENT: &str = "client";
 
 /// The subject of [`IssueCode::PaidNotRefunded`] while an operator has to confirm that the customer
 /// has not got the amount back twice. See [`check_repayment`].
@@ -29,6 +33,8 @@ pub struct OrderDecision {
     pub message: Option<MessageType>,
     /// Whether that message lets goods ship that were held back.
     pub releases_hold: bool,
+    /// Whether the event stops the goods, and its message cannot say so. A second message must.
+    pub needs_hold_message: bool,
     /// The issue that asks an operator to make a change which this kind of ERP cannot be sent.
     pub by_hand: Option<Issue>,
 }
@@ -41,22 +47,24 @@ pub fn decide(
 ) -> Result<OrderDecision, LedgerRejection> {
     let after = before.apply(event)?;
 
+    // A payment stops the goods if it shows that the order was raised after it had been made.
+    let is_payment = matches!(event, LedgerEvent::Paid(..));
+    let stop_has_begun = before.stop().is_none() && after.stop().is_some();
+
     Ok(OrderDecision {
-        message: message_to_erp(before, &after, event, erp),
+        message: own_message(before, event, erp)
+            .or_else(|| message_of_new_state(before, &after, erp)),
         releases_hold: releases_hold(before, &after, erp),
-        by_hand: change_by_hand(before, &after, event, erp),
+        needs_hold_message: is_payment && stop_has_begun && erp.can_stop_goods(),
+        by_hand: change_by_hand(before, &after, event, erp)
+            .or_else(|| money_issues::payout_by_hand(before, &after, event, erp)),
         ledger: after,
     })
 }
 
-/// The message that tells the ERP of an event. `None` if the ERP does not need to know, or does not
-/// support that type of message.
-fn message_to_erp(
-    before: &Ledger,
-    after: &Ledger,
-    event: &LedgerEvent,
-    erp: Capabilities,
-) -> Option<MessageType> {
+/// The message that announces the event itself. `None` if the event has none, or if the ERP does not
+/// accept that type of message.
+fn own_message(before: &Ledger, event: &LedgerEvent, erp: Capabilities) -> Option<MessageType> {
     match event {
         // The ERP has no sale for the order yet, so the whole order is exported.
         LedgerEvent::Replaced(_)
@@ -65,50 +73,96 @@ fn message_to_erp(
         }
 
         // The order was either cancelled, or the ERP had declined its cancellation. In the second
-        // case, only an ERP that amends has stopped the goods, and has something to undo.
+        // case, only some ERPs have stopped the goods, and have something to undo.
         LedgerEvent::State(StateEvent::Reopened { is_exported: true }) => {
-            let erp_has_stopped_goods = before.state().is_cancelled() || erp.amends;
-            erp_has_stopped_goods.then_some(MessageType::OrderReopened)
-        }
-
-        // These events change no line. They matter to the ERP only if they change whether, or why,
-        // the order may not ship. An amendment tells the ERP that, unless it rejected the order.
-        LedgerEvent::Held(_)
-        | LedgerEvent::UnderpaymentAccepted
-        | LedgerEvent::State(StateEvent::CancelAbandoned) => {
-            let stop_has_changed = before.stop() != after.stop();
-            let is_rejected = after.state() == OrderState::Rejected;
-            let needs_amendment = erp.amends && stop_has_changed && !is_rejected;
-            needs_amendment.then_some(MessageType::OrderAmended)
+            let stops_when_it_declines = erp.amends || erp.follows_desired_state;
+            let has_something_to_undo =
+                before.state().is_cancelled() || (stops_when_it_declines && erp.reopens);
+            has_something_to_undo.then_some(MessageType::OrderReopened)
         }
 
         LedgerEvent::State(StateEvent::CancelRequested(_)) => Some(MessageType::OrderCancelled),
         LedgerEvent::Amended(_) => erp.amends.then_some(MessageType::OrderAmended),
+        // The other answer only confirms what the ERP has been told.
+        LedgerEvent::RefundAssigned { goods, .. } => {
+            let ships_more = *goods == RefundedGoods::Shipped;
+            (ships_more && erp.amends).then_some(MessageType::OrderAmended)
+        }
         LedgerEvent::Paid(..) => Some(MessageType::PaymentReceived),
+        // The ERP cannot be told of the reversal of a payment that staff have booked by hand.
+        LedgerEvent::PaymentReversed(payment, _) => {
+            let is_sent = erp.reverses_payments && payment.id.is_some();
+            is_sent.then_some(MessageType::PaymentReversed)
+        }
         LedgerEvent::Refunded(..) => Some(MessageType::RefundCreated),
         LedgerEvent::RefundDeleted(_) => erp
             .withdraws_refunds
             .then_some(MessageType::RefundWithdrawn),
 
-        // Shipments and returns come from the ERP, and the other changes of state need no message.
-        LedgerEvent::State(_)
+        // These events matter to the ERP only if they change whether the order may ship.
+        LedgerEvent::Held(_)
+        | LedgerEvent::UnderpaymentAccepted
+        | LedgerEvent::RefundReturned(..)
+        | LedgerEvent::State(_)
         | LedgerEvent::Shipped(_)
         | LedgerEvent::Fulfilled
         | LedgerEvent::Returned(_) => None,
     }
 }
 
+/// The message for an event without one of its own, if the event changes what the ERP is to do.
+fn message_of_new_state(before: &Ledger, after: &Ledger, erp: Capabilities) -> Option<MessageType> {
+    let has_changed = if erp.follows_desired_state {
+        DesiredState::of(before) != DesiredState::of(after)
+    } else {
+        // Such an ERP may show its staff why the goods wait, so another reason is a change too.
+        before.stop() != after.stop()
+    };
+    if !has_changed {
+        return None;
+    }
+
+    message_of_state(after, erp)
+}
+
+/// The message that says nothing but how an order stands now. `None` if the ERP accepts no such
+/// message, or has no active sale for the order and is not about to get one.
+#[must_use]
+pub fn message_of_state(ledger: &Ledger, erp: Capabilities) -> Option<MessageType> {
+    // A rejected order needs none, because its next export has the state of that time.
+    let has_sale = ledger.state().is_in_erp() || ledger.state() == OrderState::Accepted;
+    if !has_sale {
+        return None;
+    }
+
+    // An amendment that changes no content serves an ERP that accepts no holds.
+    if !erp.holds {
+        return erp.amends.then_some(MessageType::OrderAmended);
+    }
+
+    match ledger.stop() {
+        Some(_) => Some(MessageType::OrderHeld),
+        None => Some(MessageType::OrderReleased),
+    }
+}
+
 /// Whether the step from `before` to `after` lets the ERP ship goods that it has held back.
 fn releases_hold(before: &Ledger, after: &Ledger, erp: Capabilities) -> bool {
+    let stop_has_ended = before.stop().is_some() && after.stop().is_none();
+
+    // Such an ERP knows only whether the goods may ship, and not what they have waited for.
+    if erp.follows_desired_state {
+        return stop_has_ended;
+    }
+
     // Every kind of ERP holds an order back that waits for its first payment.
     let wait_has_ended = before.awaits_payment() && !after.awaits_payment();
     if wait_has_ended && !after.state().is_cancelled() {
         return true;
     }
 
-    // Only an ERP that amends holds goods back for any other reason.
-    let stop_has_ended = before.stop().is_some() && after.stop().is_none();
-    erp.amends && stop_has_ended
+    // Not every ERP can hold goods back for any other reason.
+    erp.can_stop_goods() && stop_has_ended
 }
 
 /// The issue that lists what an operator has to change in the ERP after an event, because this kind
@@ -133,10 +187,10 @@ fn change_by_hand(
     }
 
     // The message of a payment releases the goods. If the wait for the payment ends in another way,
-    // for example by a switch to cash on delivery, no message does.
+    // for example by a switch to cash on delivery, only a release does.
     let wait_has_ended = before.awaits_payment() && !after.awaits_payment();
     let is_payment = matches!(event, LedgerEvent::Paid(..));
-    if wait_has_ended && !is_payment && before.state().is_in_erp() {
+    if wait_has_ended && !is_payment && !erp.holds && before.state().is_in_erp() {
         let payment = before.order().payment.as_ref();
         let old_method = payment.and_then(|payment| payment.method.clone());
         changes.push(OrderChange {
@@ -151,6 +205,13 @@ fn change_by_hand(
         changes.extend(credit_note_change(refund, after));
     }
 
+    // Some ERPs have never taken the refunded goods off their delivery.
+    if let LedgerEvent::RefundAssigned { line_id, .. } = event
+        && !erp.ships_refunded_goods
+    {
+        changes.extend(change_of_goods_to_ship(line_id, before, after));
+    }
+
     if changes.is_empty() {
         return None;
     }
@@ -159,6 +220,24 @@ fn change_by_hand(
         .detail("This kind of ERP cannot change what it has.")
         .changes(&changes);
     Some(issue)
+}
+
+/// How the quantity changes that is to leave the warehouse of a line, if it does.
+fn change_of_goods_to_ship(line_id: &str, before: &Ledger, after: &Ledger) -> Option<OrderChange> {
+    let line = after.order().line(line_id)?;
+    let old = before.goods_of(line).to_ship_in_total();
+    let new = after.goods_of(line).to_ship_in_total();
+    if new == old {
+        return None;
+    }
+
+    let name = line.name.as_ref().or(line.sku.as_ref());
+    Some(OrderChange {
+        field: ChangedField::Quantity,
+        line: name.cloned().unwrap_or_default(),
+        old: old.normalize().to_string(),
+        new: new.normalize().to_string(),
+    })
 }
 
 /// How the credit note of an earlier refund has to change, if the refund credits another amount in
@@ -203,12 +282,64 @@ pub fn ask_operator(issues: &mut IssueList, issue: Issue) {
     }
 }
 
-/// Ends the issues of earlier rejected amendments, now that the sale has the order's current lines
-/// and total. An issue stays open if it lists any other change, such as a new address.
-pub fn on_amended(issues: &mut IssueList) {
+/// Ends the issues of earlier rejected changes, now that the ERP has applied a later one.
+///
+/// An ERP that follows the desired state has then applied the whole order. Any other ERP has the
+/// current lines and total, so an issue stays open if it lists anything else, such as a new address.
+pub fn on_amended(issues: &mut IssueList, erp: Capabilities) {
     issues.end(|issue| {
-        issue.code == IssueCode::ChangeRejected && issue.params.changes.iter().all(is_of_lines)
+        if issue.code != IssueCode::ChangeRejected {
+            return false;
+        }
+
+        // Edits do not reach an ERP that accepts only holds, so only a rejected hold can end.
+        let changes = &issue.params.changes;
+        if !erp.amends {
+            return changes.is_empty();
+        }
+
+        // No message says how a refund's money went back.
+        let is_of_payout = changes
+            .iter()
+            .any(|change| change.field == ChangedField::Payout);
+        if is_of_payout {
+            return false;
+        }
+
+        erp.follows_desired_state || changes.iter().all(is_of_lines)
     });
+}
+
+/// Ends the issues of rejected changes that a comparison without differences shows to be made.
+///
+/// A comparison sees quantities and amounts. So an issue stays open if it lists anything else, such
+/// as a new address.
+pub fn on_books_agree(issues: &mut IssueList, erp: Capabilities) {
+    issues.end(|issue| {
+        if issue.code != IssueCode::ChangeRejected {
+            return false;
+        }
+
+        let changes = &issue.params.changes;
+        if !erp.amends {
+            return changes.is_empty();
+        }
+
+        // A rejected hold lists no changes, and a report need not say whether its goods are held.
+        if erp.follows_desired_state && changes.is_empty() {
+            return false;
+        }
+
+        changes.iter().all(is_of_lines)
+    });
+}
+
+/// The issue of a hold or a release that the ERP has not applied, for this `reason`.
+#[must_use]
+pub fn hold_not_applied(reason: &str) -> Issue {
+    Issue::new(IssueCode::ChangeRejected)
+        .value("the goods were to be stopped or released")
+        .detail(reason)
 }
 
 /// Whether a change is one of a quantity, a price or the total.
@@ -254,15 +385,18 @@ pub fn check_repayment(issues: &mut IssueList, event: &LedgerEvent, ledger: &Led
     let question = issue_about_amount(CODE, repaid, ledger)
         .subject(UNCONFIRMED)
         .detail(
-            "This was closed, and a new refund in the shop now counts as returning it. If so, \
-             choose Done. If it had been returned in another way, record that on the order's \
-             page, and check the delivery.",
-        );
+            "This was closed, and a new refund in the shop now counts as returning it. Had it \
+             already been returned in another way?",
+        )
+        .choices(&[
+            ("Yes", "record that on the order's page"),
+            ("No", "choose Done"),
+        ]);
     issues.raise(question);
 }
 
-/// The event that an operator causes by closing this issue. Two issues keep an order from shipping,
-/// and closing either lets it ship. Closing any other issue causes no event.
+/// The event that an operator causes by closing this issue. Some issues keep an order from
+/// shipping, and closing them lets it ship. Closing any other issue causes no event.
 #[must_use]
 pub fn chosen_by_closing(issue: &Issue, ledger: &Ledger) -> Option<LedgerEvent> {
     let is_declined_cancellation =
@@ -271,7 +405,10 @@ pub fn chosen_by_closing(issue: &Issue, ledger: &Ledger) -> Option<LedgerEvent> 
         return Some(LedgerEvent::State(StateEvent::CancelAbandoned));
     }
 
-    if issue.code == IssueCode::PaymentDue {
+    if matches!(
+        issue.code,
+        IssueCode::PaymentDue | IssueCode::PaymentReversed
+    ) {
         return Some(LedgerEvent::UnderpaymentAccepted);
     }
 
@@ -293,13 +430,26 @@ pub fn review(issues: &mut IssueList, ledger: &Ledger, erp: Capabilities) {
     review_declined_cancellation(issues, ledger);
     review_returns(issues, ledger);
 
+    let unclear_refunds = super::questions::about_refunded_goods(ledger);
+    issues.replace(&[IssueCode::RefundedGoodsUnclear], unclear_refunds);
+
+    money_issues::review(issues, ledger, where_goods_are(ledger, erp));
     issues.set(IssueCode::PaidNotRefunded, refund_due(issues, ledger));
     issues.set(IssueCode::PaymentDue, payment_due(ledger, erp));
     issues.set(IssueCode::GoodsStopped, goods_stopped(issues, ledger, erp));
 }
 
-/// Raises or removes the issue of an operator's cancellation that the ERP has declined.
+/// Raises or removes the issue of an operator's cancellation that the ERP has declined, and removes
+/// that of a client's cancellation once the order is reopened, cancelled or fully refunded.
 fn review_declined_cancellation(issues: &mut IssueList, ledger: &Ledger) {
+    if client_cancel_declined(ledger).is_none() {
+        issues.0.retain(|(issue, _)| {
+            let is_of_client =
+                issue.code == IssueCode::CancelRejected && issue.subject == BY_CLIENT;
+            !is_of_client
+        });
+    }
+
     if let Some(issue) = cancel_declined(ledger) {
         issues.raise(issue);
         return;
@@ -319,7 +469,8 @@ fn review_returns(issues: &mut IssueList, ledger: &Ledger) {
         return;
     };
 
-    if !ledger.has_outstanding_return() {
+    // A refund whose pieces are unclear may be for this very return, which would be refunded twice.
+    if !ledger.has_outstanding_return() || !ledger.unclear_refunds().is_empty() {
         issues.set(IssueCode::GoodsReturned, None);
         return;
     }
@@ -350,6 +501,19 @@ pub fn cancel_declined(ledger: &Ledger) -> Option<Issue> {
     Some(cancel_rejected(reason, ledger).subject(BY_OPERATOR))
 }
 
+/// The issue of a shop's cancellation that the ERP has declined, for a shop that uses the API. As
+/// with the inbox's issue, closing it does not let the goods ship.
+#[must_use]
+pub fn client_cancel_declined(ledger: &Ledger) -> Option<Issue> {
+    let is_declined = ledger.state() == OrderState::CancelDeclined(CancelledBy::Shop);
+    if !is_declined || ledger.balance().is_fully_refunded() {
+        return None;
+    }
+
+    let reason = "The ERP does not cancel it. If the rest is to ship after all, reopen the order.";
+    Some(cancel_rejected(reason, ledger).subject(BY_CLIENT))
+}
+
 /// The issue of a cancellation that came too late. Its detail is `reason`, followed by what is left
 /// to do about the goods.
 #[must_use]
@@ -374,8 +538,19 @@ pub fn cancel_rejected(reason: &str, ledger: &Ledger) -> Issue {
 /// waits in another open issue, this issue asks for the remaining 20.
 fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
     const CODE: IssueCode = IssueCode::PaidNotRefunded;
-    const ADVICE: &str =
-        "Refund that in the shop. If you return it in another way, record it on the order's page.";
+    const REFUND: (&str, &str) = ("The customer is to get it back", "refund it in the shop");
+    const RETURNED: (&str, &str) = (
+        "It was returned outside the shop",
+        "record that on the order's page",
+    );
+    const CHARGED_BACK: (&str, &str) = (
+        "It was charged back",
+        "record the reversal on the order's page",
+    );
+    const REOPEN: (&str, &str) = (
+        "The cancellation is a mistake",
+        "reopen the order in the shop",
+    );
 
     // The question whether money was returned twice stays until an operator has answered it.
     if let Some(question) = issues.open(CODE).find(|open| open.subject == UNCONFIRMED) {
@@ -384,8 +559,9 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
 
     let owed = ledger.refund_due()?;
 
-    // Refunds that wait in an open issue have already reached the customer.
-    let unrecorded_refunds = sum_of_unrecorded_refunds(issues);
+    // Refunds that wait in an open issue have already reached the customer. So have those that the
+    // ledger takes for waived, although they came after the payment.
+    let unrecorded_refunds = sum_of_unrecorded_refunds(issues) + ledger.waived_after_payment();
     if owed <= unrecorded_refunds {
         return None;
     }
@@ -402,8 +578,8 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
     }
 
     if !ledger.state().is_cancelled() {
-        let detail = format!("The order was reduced after its payment. {ADVICE}");
-        return Some(issue.detail(&detail));
+        let detail = "The order was reduced after its payment. What about that money?";
+        return Some(issue.detail(detail).choices(&[REFUND, RETURNED]));
     }
 
     // The order is cancelled. If the ERP ships it or has shipped it, a refund is the wrong advice.
@@ -413,9 +589,8 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
         return None;
     }
 
-    let detail =
-        format!("The order is cancelled. If that is a mistake, reopen it in the shop. {ADVICE}");
-    Some(issue.detail(&detail))
+    let issue = issue.detail("The order is cancelled. What about that money?");
+    Some(issue.choices(&[REFUND, RETURNED, CHARGED_BACK, REOPEN]))
 }
 
 /// The sum of the shop's refunds that are not in the ledger, because each waits in an open issue.
@@ -431,6 +606,11 @@ fn sum_of_unrecorded_refunds(issues: &IssueList) -> Decimal {
 /// been paid in full.
 fn payment_due(ledger: &Ledger, erp: Capabilities) -> Option<Issue> {
     let amount = ledger.payment_due()?;
+
+    // What is due after a reversal has an issue of its own.
+    if !ledger.reversals().is_empty() {
+        return None;
+    }
 
     // Nobody should collect money for an order that is cancelled, or is being cancelled.
     if ledger.stop() == Some(Stop::Cancelled) {
@@ -457,34 +637,51 @@ fn goods_stopped(issues: &IssueList, ledger: &Ledger, erp: Capabilities) -> Opti
                 return None;
             }
 
-            "it is paid, but on hold or marked as refunded in the shop"
+            if ledger.paid().is_zero() {
+                "it is on hold in the shop"
+            } else {
+                "it is paid, but on hold or marked as refunded in the shop"
+            }
         }
         Stop::Refunded => {
-            // A webhook ERP has neither capability. It need not report shipments, so an order
-            // that looks unshipped may have left long ago.
-            let erp_reports_shipments = erp.amends || erp.ships_refunded_goods;
+            // Unless the ERP reports its shipments, an order that looks unshipped may have left
+            // long ago.
             let is_refunded_before_shipping = ledger.should_cancel_as_refunded(Decimal::ZERO);
-            if !erp_reports_shipments || !is_refunded_before_shipping {
+            if !erp.reports_shipments || !is_refunded_before_shipping {
                 return None;
             }
 
-            "it is refunded in full"
+            "it is fully refunded"
         }
-        Stop::Cancelled | Stop::AwaitingPayment | Stop::Underpaid => return None,
+        Stop::Cancelled | Stop::AwaitingPayment | Stop::Underpaid | Stop::PaymentReversed => {
+            return None;
+        }
     };
 
     let issue = Issue::new(IssueCode::GoodsStopped)
         .subject(stop.as_str())
-        .value(reason)
-        .detail(where_goods_are(ledger, erp));
-    Some(issue)
+        .value(reason);
+    let about_goods = where_goods_are(ledger, erp);
+    if money_issues::may_be_disputed(ledger) {
+        return Some(money_issues::offering_reversal(issue, about_goods, ledger));
+    }
+
+    // Resuming a fully refunded order releases nothing.
+    if stop == Stop::Refunded {
+        return Some(issue.detail(about_goods).choices(&[
+            ("Yes", "cancel it, and create a new order in the shop"),
+            ("No", "cancel it"),
+        ]));
+    }
+
+    Some(issue.detail(about_goods))
 }
 
 /// The sentence that tells an operator what happens to the goods of an order that may not ship.
 fn where_goods_are(ledger: &Ledger, erp: Capabilities) -> &'static str {
     if ledger.fulfilment() == Fulfilment::Shipped {
         "The goods have already left."
-    } else if erp.amends {
+    } else if erp.can_stop_goods() {
         "The goods wait."
     } else {
         "This kind of ERP cannot hold goods: stop the delivery there by hand, and release it \
@@ -494,7 +691,7 @@ fn where_goods_are(ledger: &Ledger, erp: Capabilities) -> &'static str {
 
 /// An issue about an amount in the order's currency. The amount is also the issue's subject, so an
 /// operator who closes the issue accepts this amount and no other.
-fn issue_about_amount(code: IssueCode, amount: Decimal, ledger: &Ledger) -> Issue {
+pub(super) fn issue_about_amount(code: IssueCode, amount: Decimal, ledger: &Ledger) -> Issue {
     let issue = Issue::new(code).subject(&amount.normalize().to_string());
 
     match Currency::from_code(&ledger.order().currency) {

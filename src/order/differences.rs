@@ -1,16 +1,17 @@
-//! Turns the comparison of an order with its sale into issues, with advice that follows from the
-//! figures. This module has no I/O and no clock.
+//! Turns the comparison of an order with its sale into issues, each with its
+//! [advice](super::advice). This module has no I/O and no clock.
 //!
 //! The *gap* of a difference is the ERP's figure less the shop's. If the net sale is 100 in the
 //! shop and 90 in the ERP, the gap is -10.
 
 use model::comparison::{Comparison, Difference, DifferenceKind};
-use model::ledger::{Books, DocumentKind, Ledger, Stop};
+use model::ledger::Ledger;
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
+pub use super::advice::{Advice, advice};
 use super::bookkeeping::BookkeepingProgress;
-use super::decision;
+use super::{decision, money_issues, tax_issues};
 use crate::connectors::Capabilities;
 use crate::issues::{Issue, IssueCode, IssueList, IssueState};
 use crate::money::Currency;
@@ -39,12 +40,13 @@ pub fn review(
 ) -> Verdict {
     // A stopped payout comes first, because it explains a difference in net paid.
     review_bookkeeping(issues, bookkeeping, IssueCode::PayoutStopped);
+    review_bookkeeping(issues, bookkeeping, IssueCode::RefundReturnUnknown);
 
-    // If the money was compared and nothing differs, staff have made any rejected change by hand.
+    // If the money was compared and nothing differs, staff have corrected the lines by hand.
     let has_books = comparison.books.is_some();
     let money_was_compared = has_books && comparison.shop_net_sale.is_some();
     if money_was_compared && comparison.differences.is_empty() {
-        decision::on_amended(issues);
+        decision::on_books_agree(issues, erp);
     }
 
     let found = issues_of(comparison, ledger);
@@ -71,8 +73,11 @@ pub fn review(
             continue;
         };
 
-        let is_of_money = matches!(code, IssueCode::NetSaleDiffers | IssueCode::PaymentDiffers);
-        let explained_by_issue = has_books && has_open_cause(issues, code);
+        let is_of_money = matches!(
+            code,
+            IssueCode::NetSaleDiffers | IssueCode::TaxDiffers | IssueCode::PaymentDiffers
+        );
+        let explained_by_issue = has_books && has_open_cause(issues, code, comparison, ledger);
         let explained_by_dead_letter = has_dead_letter && is_of_money;
         let explained_by_refund = awaits_refund && code == IssueCode::NetSaleDiffers;
         if explained_by_issue || explained_by_dead_letter || explained_by_refund {
@@ -98,7 +103,11 @@ pub fn review(
     let has_open_explanation =
         issues.has_open(&IssueCode::matching(IssueCode::explains_difference));
 
-    let verdict = if has_open_difference || has_open_explanation || awaits_refund {
+    // The issue of a return waits for the answer about its refund, so nobody has accepted it.
+    let awaits_answer = comparison.has(DifferenceKind::OutstandingReturn)
+        && issues.has_open(&[IssueCode::RefundedGoodsUnclear]);
+
+    let verdict = if has_open_difference || has_open_explanation || awaits_refund || awaits_answer {
         Verdict::Differs
     } else if has_dead_letter || awaits_payout {
         Verdict::NotChecked
@@ -129,11 +138,17 @@ fn review_bookkeeping(issues: &mut IssueList, bookkeeping: &BookkeepingProgress,
 }
 
 /// Whether an open issue explains a difference that would be reported with this code.
-fn has_open_cause(issues: &IssueList, code: IssueCode) -> bool {
-    issues
-        .0
-        .iter()
-        .any(|(cause, state)| *state == IssueState::Open && explains(cause, code))
+fn has_open_cause(
+    issues: &IssueList,
+    code: IssueCode,
+    comparison: &Comparison,
+    ledger: &Ledger,
+) -> bool {
+    issues.0.iter().any(|(cause, state)| {
+        *state == IssueState::Open
+            && explains(cause, code)
+            && !money_issues::is_gap_beyond_stopped_payout(cause, comparison, ledger)
+    })
 }
 
 /// Whether the open issue `cause` can be the reason for a difference that would be reported with
@@ -168,10 +183,13 @@ fn explains(cause: &Issue, difference: IssueCode) -> bool {
         }
     }
 
-    // What is left to explain are the quantities and the net sale.
+    // What is left to explain are the quantities, and the net sale with its tax.
     let is_of_goods_or_net_sale = matches!(
         difference,
-        IssueCode::ShortDelivery | IssueCode::ExcessDelivery | IssueCode::NetSaleDiffers
+        IssueCode::ShortDelivery
+            | IssueCode::ExcessDelivery
+            | IssueCode::NetSaleDiffers
+            | IssueCode::TaxDiffers
     );
     cause.code.explains_difference() && is_of_goods_or_net_sale
 }
@@ -268,6 +286,7 @@ fn code_of(difference: &Difference, comparison: &Comparison) -> IssueCode {
         D::MissingSale => IssueCode::SaleMissing,
         D::ActiveSale => IssueCode::ReopenedInErp,
         D::CancelledSale => IssueCode::CancelledAfterShipping,
+        D::UnprovenCancellation => IssueCode::CancelledInErp,
         D::LostShipment => IssueCode::ShipmentMissing,
         D::LostInvoice => IssueCode::InvoiceMissing,
         D::NotStopped | D::NotReleased => IssueCode::DeliveryDiffers,
@@ -275,9 +294,12 @@ fn code_of(difference: &Difference, comparison: &Comparison) -> IssueCode {
         D::Shortfall => IssueCode::ShortDelivery,
         D::Excess => IssueCode::ExcessDelivery,
         D::NetSale if also_has(D::ActiveSale) => IssueCode::ReopenedInErp,
+        D::NetSale if also_has(D::UnprovenCancellation) => IssueCode::CancelledInErp,
         D::NetSale if also_has(D::Shortfall) => IssueCode::ShortDelivery,
         D::NetSale if also_has(D::Excess) => IssueCode::ExcessDelivery,
+        D::NetSale if also_has(D::Tax) || also_has(D::RefundTax) => IssueCode::TaxDiffers,
         D::NetSale => IssueCode::NetSaleDiffers,
+        D::Tax | D::RefundTax => IssueCode::TaxDiffers,
         D::NetPaid | D::Payment | D::Payer => IssueCode::PaymentDiffers,
     }
 }
@@ -309,8 +331,15 @@ fn issue_about(
     if first.kind == DifferenceKind::NetPaid {
         sentences.extend(state_unassigned_money(comparison, ledger));
     }
-    if let Some(advice) = advice(first, comparison, ledger) {
-        sentences.push(advice.text(first, ledger));
+
+    let advice = if code == IssueCode::TaxDiffers {
+        Some(tax_issues::advice(comparison, ledger))
+    } else {
+        advice(first, comparison, ledger).map(|advice| advice.text(first, comparison, ledger))
+    };
+    if let Some(advice) = advice {
+        sentences.push(advice.text);
+        issue.params.choices = advice.choices;
     }
     if !sentences.is_empty() {
         issue = issue.detail(&sentences.join(" "));
@@ -445,261 +474,13 @@ fn state_figures(difference: &Difference, ledger: &Ledger) -> Option<String> {
             let amount = format_money(erp.abs(), ledger);
             format!("The payment {name} of {amount} belongs to another customer than the invoice.")
         }
+        DifferenceKind::Tax | DifferenceKind::RefundTax => {
+            return tax_issues::state_figures(difference, ledger);
+        }
         // The text of the issue's code lists what is lost.
         DifferenceKind::LostShipment | DifferenceKind::LostInvoice => return None,
         // The other figures are quantities of goods.
         _ => format!("Of '{name}' the customer gets {shop} by the shop and {erp} by the ERP."),
     };
     Some(sentence)
-}
-
-/// What an operator should do to end a difference. Each variant's comment says when it applies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Advice {
-    /// The ERP ships an order that waits for its first payment.
-    ConfirmPayment,
-    /// The ERP ships an order that is stopped for another reason.
-    StopDelivery,
-    /// The ERP holds the goods back without a reason.
-    ReleaseDelivery,
-    /// Goods are missing.
-    ShipOrRefund,
-    /// Goods are missing, and a refund without quantities may have been for them.
-    ShipOrRemove,
-    /// There are too many goods.
-    TakeBackOrAdd,
-    /// The order is cancelled, and something is still invoiced.
-    ReverseInvoice,
-    /// The order is cancelled, and more is credited than invoiced.
-    CancelCredit,
-    /// The ERP credits a return by itself, and the return's refund has a credit note as well.
-    CreditedTwice,
-    /// Staff have reversed an invoice, or a part of it.
-    InvoiceAgainOrRefund,
-    /// The credit notes exceed the refunds.
-    RefundOrCancelCredit,
-    /// The refunds exceed the credit notes.
-    AddCredit,
-    /// A price, a line or a document was changed in the ERP.
-    UndoChange,
-    /// The ERP has less money than the customer has paid.
-    BookMissingMoney,
-    /// The ERP has more money than the order, and the customer still owes that money.
-    RecordPayment,
-    /// The ERP has more money than the customer has paid.
-    RemoveSurplusMoney,
-    /// Net paid differs, and includes a booking that names no order.
-    AssignBooking,
-    /// The invoice's customer has changed since the payment.
-    MovePayment,
-}
-
-/// The advice for a difference. `None` if the text of its issue code already says what to do.
-#[must_use]
-pub fn advice(difference: &Difference, comparison: &Comparison, ledger: &Ledger) -> Option<Advice> {
-    use DifferenceKind as D;
-
-    let awaits_first_payment = ledger.stop() == Some(Stop::AwaitingPayment);
-    let has_refund_without_quantities = !ledger.credit_without_goods().is_zero();
-    let has_unassigned_money = !comparison.unassigned.is_empty();
-    let erp_is_higher = difference.gap() > Decimal::ZERO;
-    let unpaid = ledger.balance().payable().unwrap_or_default();
-    let may_be_new_payment = awaits_first_payment || difference.gap() <= unpaid;
-
-    let advice = match difference.kind {
-        D::MissingSale
-        | D::ActiveSale
-        | D::CancelledSale
-        | D::OutstandingReturn
-        | D::LostShipment
-        | D::LostInvoice
-        | D::Payment => return None,
-        D::NotStopped if awaits_first_payment => Advice::ConfirmPayment,
-        D::NotStopped => Advice::StopDelivery,
-        D::NotReleased => Advice::ReleaseDelivery,
-        D::Shortfall if has_refund_without_quantities => Advice::ShipOrRemove,
-        D::Shortfall => Advice::ShipOrRefund,
-        D::Excess => Advice::TakeBackOrAdd,
-        D::NetSale => advice_on_net_sale(difference.gap(), comparison.books.as_ref()?, ledger),
-        D::NetPaid if has_unassigned_money => Advice::AssignBooking,
-        D::NetPaid if erp_is_higher && may_be_new_payment => Advice::RecordPayment,
-        D::NetPaid if erp_is_higher => Advice::RemoveSurplusMoney,
-        D::NetPaid => Advice::BookMissingMoney,
-        D::Payer => Advice::MovePayment,
-    };
-    Some(advice)
-}
-
-/// The advice for a net sale that differs. `gap` is the ERP's net sale less the shop's.
-///
-/// The net sale is 100 in the shop and 90 in the ERP. If the ERP has a credit note of 10 without a
-/// refund, that credit note explains the gap, and the customer may be owed a refund. A credit note
-/// of 4 explains only a part. The advice then suggests no refund, because a refund moves real
-/// money.
-fn advice_on_net_sale(gap: Decimal, books: &Books, ledger: &Ledger) -> Advice {
-    let balance = ledger.balance();
-    let tolerance = books.tolerance(ledger.order().minor_digits());
-    let erp_is_higher = gap > Decimal::ZERO;
-
-    // The net sale of a cancelled order has to be zero.
-    if balance.is_cancelled {
-        return if erp_is_higher {
-            Advice::ReverseInvoice
-        } else {
-            Advice::CancelCredit
-        };
-    }
-
-    // The surplus is below zero if credit notes are missing.
-    let surplus_credit = books.sum_of(DocumentKind::CreditNote) - balance.credited();
-    let credit_notes_explain_gap = (gap + surplus_credit).abs() <= tolerance;
-
-    if erp_is_higher {
-        return if credit_notes_explain_gap {
-            Advice::AddCredit
-        } else {
-            Advice::UndoChange
-        };
-    }
-
-    // From here on, the ERP's net sale is too low by this amount.
-    let missing = -gap;
-
-    // An ERP that invoices delivered quantities credits a return by itself. If the shop has
-    // refunded that return without naming the goods, the refund's credit note credits it a second
-    // time.
-    let returned = price_of_returns_that_no_refund_names(ledger);
-    let returns_explain_gap = (missing - returned).abs() <= tolerance;
-    let refunds_cover_returns = returned <= balance.credited() + tolerance;
-    if returns_explain_gap && refunds_cover_returns {
-        return Advice::CreditedTwice;
-    }
-
-    if !credit_notes_explain_gap {
-        return Advice::UndoChange;
-    }
-
-    let reversed_invoice_explains_gap = (missing - books.reversed).abs() <= tolerance;
-    if reversed_invoice_explains_gap {
-        return Advice::InvoiceAgainOrRefund;
-    }
-
-    let shop_can_refund_gap = missing <= balance.refundable();
-    if shop_can_refund_gap {
-        return Advice::RefundOrCancelCredit;
-    }
-
-    Advice::UndoChange
-}
-
-/// The price of the returned pieces that no refund lists among its quantities. A line whose price
-/// is unknown counts as zero.
-fn price_of_returns_that_no_refund_names(ledger: &Ledger) -> Decimal {
-    ledger
-        .goods()
-        .filter_map(|(line, goods)| {
-            let pieces = (goods.returned - goods.credited_returns).max(Decimal::ZERO);
-            ledger.order().price_of(line, pieces)
-        })
-        .sum()
-}
-
-impl Advice {
-    /// The advice as an operator reads it, with the amounts filled in.
-    fn text(self, difference: &Difference, ledger: &Ledger) -> String {
-        let gap = format_money(difference.gap().abs(), ledger);
-        let credit = format_money(ledger.credit_without_goods(), ledger);
-
-        self.template()
-            .replace("{gap}", &gap)
-            .replace("{credit}", &credit)
-    }
-
-    /// The text of the advice. `{gap}` stands for the size of the difference, and `{credit}` for
-    /// what the shop has refunded without quantities.
-    fn template(self) -> &'static str {
-        match self {
-            Advice::ConfirmPayment => {
-                "The order waits for its payment in the shop, but the ERP has released its goods. \
-                 If the money has arrived, mark the order as paid in the shop. If not, stop the \
-                 goods or collect it."
-            }
-            Advice::StopDelivery => {
-                "The order may not ship, but the ERP has an open delivery. Cancel that delivery, \
-                 or have it held back if its goods are already picked or ordered."
-            }
-            Advice::ReleaseDelivery => {
-                "The order may ship, but the ERP holds its goods back. Confirm the sale or make \
-                 its delivery there, or cancel the order."
-            }
-            Advice::ShipOrRefund => "Ship that, or refund those quantities in the shop.",
-            Advice::ShipOrRemove => {
-                "If the {credit} that the shop has refunded were for that, refund nothing again, \
-                 and take those goods off the order in the shop. Otherwise ship them, or refund \
-                 their quantities."
-            }
-            Advice::TakeBackOrAdd => {
-                "If that replaces lost or broken goods, accept the difference. If it is a \
-                 mistake, take it off the sale and its delivery, and book the return once it is \
-                 back. If the customer is to pay for it, add it to the order in the shop, and \
-                 remove any line that was added in the ERP."
-            }
-            Advice::ReverseInvoice => {
-                "The order is cancelled: reverse the invoice with a credit note of {gap}."
-            }
-            Advice::CancelCredit => {
-                "The order is cancelled, and {gap} more is credited than invoiced. Cancel or \
-                 reverse that credit."
-            }
-            Advice::CreditedTwice => {
-                "That is the price of the returned goods, which an ERP credits by itself if it \
-                 invoices delivered quantities. If so, cancel or reverse {gap} of the refund's \
-                 credit note. If not, take back what was changed in the ERP."
-            }
-            Advice::InvoiceAgainOrRefund => {
-                "The invoice was reversed by {gap} in the ERP. If that was to correct it, invoice \
-                 it again. If the customer has yet to get that money, refund it in the shop, and \
-                 no second credit note is made."
-            }
-            Advice::RefundOrCancelCredit => {
-                "The credit notes are {gap} higher than the refunds call for. If the customer has \
-                 yet to get that money, refund it in the shop, and no second credit note is made. \
-                 If not, cancel or reverse that credit."
-            }
-            Advice::AddCredit => {
-                "The credit notes are {gap} lower than the refunds. Restore the credit note, or \
-                 add one to the invoice."
-            }
-            Advice::UndoChange => {
-                "Take back what was changed on the sale, its invoices or its credit notes. If a \
-                 new price is meant, edit the order in the shop to match; a refund alone would be \
-                 credited on top."
-            }
-            Advice::BookMissingMoney => {
-                "If a payment is missing, or a payout never happened, book {gap} as an incoming \
-                 payment whose memo begins with the sale's number. If the shop has deleted a \
-                 refund that the customer did get, enter it there again without paying it. If the \
-                 money never came, or was charged back, collect it or accept the difference."
-            }
-            Advice::RecordPayment => {
-                "The ERP has {gap} that the order lacks. If the customer has paid that, mark the \
-                 order as paid in the shop, or record the payment. If not, correct that booking."
-            }
-            Advice::RemoveSurplusMoney => {
-                "If a payment is booked twice, or a refund is missing, book {gap} as an outgoing \
-                 payment whose memo begins with the sale's number. If the customer has paid too \
-                 much, return it and book it in the same way."
-            }
-            Advice::AssignBooking => {
-                "If that booking belongs to something else, match it there. If it repeats another \
-                 booking, reverse it. If it is a chargeback, accept the difference. If it is this \
-                 order's payment or refund, give it the sale's number as its memo."
-            }
-            Advice::MovePayment => {
-                "Post a journal entry with the sale's number as its reference, which moves that \
-                 amount from the one customer's receivable account to that of the invoice's \
-                 customer."
-            }
-        }
-    }
 }

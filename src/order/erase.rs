@@ -215,7 +215,7 @@ fn erase_content(
     order::replace_content(db, tenant_id, order, &kept)
 }
 
-/// Removes tracking numbers from the shipments and free text from the refunds.
+/// Removes tracking numbers from the shipments and free text from the refunds and reversals.
 fn erase_shipments_and_refunds(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -232,7 +232,7 @@ fn erase_shipments_and_refunds(
         shipment::replace(db, &row, &kept, now)?;
     }
 
-    for row in refund::of_order(db, tenant_id, &order.order_id)? {
+    for row in refund::including_withdrawn(db, tenant_id, &order.order_id)? {
         let refund: Refund = order::read(&row.document)?;
         let kept = Refund {
             reason: None,
@@ -241,7 +241,7 @@ fn erase_shipments_and_refunds(
         refund::replace(db, &row, &kept)?;
     }
 
-    Ok(())
+    order::reversals::erase_reasons(db, tenant_id, order)
 }
 
 /// The order without personal data. Every field is listed, so that a new one does not compile until

@@ -1,15 +1,15 @@
 //! The history of an order, as the API and the desk show it: commands, payments, refunds,
 //! shipments, emails, delivery attempts and operator decisions.
 //!
-//! Payments, refunds and shipments are kept as long as their order. The other events belong to an
-//! operation, and disappear when its key retention ends.
+//! Payments, reversals, refunds and shipments are kept as long as their order. The other events
+//! belong to an operation, and disappear when its key retention ends.
 
 use std::collections::HashSet;
 
-use diesel::dsl::exists;
 use diesel::prelude::*;
+use model::ledger::ReversalEntry;
 
-use crate::db::schema::{messages, operations, orders, outbox, payments};
+use crate::db::schema::{messages, operations, outbox, payments};
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::operation::{Status, retained};
@@ -18,7 +18,7 @@ use crate::outbox::{Kind, attempt};
 use crate::store::audit_log::{self, Decision};
 use crate::store::connection::outcome::Outcome;
 use crate::store::mail::{self, Message};
-use crate::store::order;
+use crate::store::order::{self, OrderRow};
 use crate::store::payment::{Payment, PaymentRow};
 use crate::store::refund::{self, Refund};
 use crate::store::shipment::{self, Shipment};
@@ -57,6 +57,15 @@ pub enum EventData {
         client_id: String,
         /// The payment as the client reported it.
         payment: Payment,
+    },
+    /// A payment was reversed.
+    Reversal {
+        /// The client that reported it.
+        client_id: String,
+        /// The reversal, and the id of its payment.
+        entry: ReversalEntry,
+        /// The order's currency.
+        currency: String,
     },
     /// A refund was recorded.
     Refund {
@@ -111,12 +120,9 @@ pub fn of_order(
     order_id: &OrderId,
 ) -> Result<Option<Vec<HistoryEvent>>, DbError> {
     db.snapshot(|db| {
-        let order = orders::table.find((tenant_id, order_id));
-        let order_exists: bool =
-            on_db!(&mut *db, conn => diesel::select(exists(order)).get_result(conn))?;
-        if !order_exists {
+        let Some(order) = order::find(db, tenant_id, order_id)? else {
             return Ok(None);
-        }
+        };
 
         let commands = commands(db, tenant_id, order_id)?;
         let operation_ids: Vec<String> = commands
@@ -126,6 +132,7 @@ pub fn of_order(
         let decisions = audit_log::about(db, tenant_id, &operation_ids)?;
 
         let mut events = payments(db, tenant_id, order_id)?;
+        events.extend(reversals(&order)?);
         events.extend(refunds(db, tenant_id, order_id)?);
         events.extend(shipments(db, tenant_id, order_id)?);
         events.extend(mails(db, tenant_id, &operation_ids)?);
@@ -253,6 +260,24 @@ fn refunds(
                 refund_id: row.refund_id,
                 client_id: row.client_id,
                 refund: order::read(&row.document)?,
+            },
+        });
+    }
+    Ok(events)
+}
+
+/// All reversals of the order's payments.
+fn reversals(order: &OrderRow) -> Result<Vec<HistoryEvent>, DbError> {
+    let mut events = Vec::new();
+    for stored in order.stored_reversals()? {
+        let entry = stored.entry()?;
+        events.push(HistoryEvent {
+            at: stored.created_at,
+            operation_id: stored.operation_id,
+            data: EventData::Reversal {
+                client_id: stored.client_id,
+                entry,
+                currency: order.currency.clone(),
             },
         });
     }

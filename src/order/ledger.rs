@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use model::ledger::{BookedByHand, Fulfilment, Ledger, RefundEntry, StoredLedger};
+use model::ledger::{BookedByHand, Fulfilment, Ledger, RefundEntry, ReversedPayment, StoredLedger};
 use model::order::Order;
+use rust_decimal::Decimal;
 
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
@@ -11,6 +12,7 @@ use crate::issues::Issue;
 use crate::money::exact;
 use crate::store::order::booked_by_hand::{ManualBooking, ManualKind};
 use crate::store::order::{self, FIRST_VERSION, OrderRow};
+use crate::store::payment::{self, Payment};
 use crate::store::refund::{self, Refund, RefundRow};
 use crate::store::shipment::{self, Shipment};
 
@@ -102,10 +104,16 @@ fn rebuild(
         load_refunds(db, tenant_id, row, &manual_bookings)?
     };
 
+    let mut reversals = Vec::new();
+    for stored in row.stored_reversals()? {
+        reversals.push(stored.entry()?);
+    }
+
     let mut ledger = Ledger::from_stored(StoredLedger {
         order,
         state: row.state(),
         paid,
+        reversals,
         refunds: refunds.with_split,
         lowered_lines: read_lowered_lines(row)?,
         shipments,
@@ -185,6 +193,36 @@ fn was_deleted_by_hand(refund: &RefundRow, order: &OrderRow, bookings: &[ManualB
     bookings
         .iter()
         .any(|booking| booking.subject == deletion.subject)
+}
+
+/// The payments that make up what a ledger counts as paid, oldest first. One that was booked by
+/// hand comes last.
+pub fn payments(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+    ledger: &Ledger,
+) -> Result<Vec<ReversedPayment>, DbError> {
+    let mut payments = Vec::new();
+    for stored in payment::of_order(db, tenant_id, order_id)? {
+        let payment: Payment = order::read(&stored.document)?;
+        payments.push(ReversedPayment {
+            id: Some(stored.payment_id),
+            reference: stored.reference,
+            amount: payment.amount,
+        });
+    }
+
+    let recorded: Decimal = payments.iter().map(|payment| payment.amount).sum();
+    if ledger.paid() > recorded {
+        payments.push(ReversedPayment {
+            id: None,
+            reference: None,
+            amount: ledger.paid() - recorded,
+        });
+    }
+
+    Ok(payments)
 }
 
 /// Adds to the ledger the payment and the refunds that were booked by hand.

@@ -3,12 +3,14 @@
 
 use std::time::Duration;
 
+use connector::erp::webhook::ShopWebhook;
 use diesel::dsl::exists;
 use diesel::prelude::*;
 use model::ledger::Ledger;
 use model::order::diff::{self, OrderChange};
 
-use crate::connectors::{Content, MessageType, Notice, RefundNotice, ShopMessage};
+use super::{decision, ledger};
+use crate::connectors::{self, Content, MessageType, Notice, RefundNotice, ShopMessage};
 use crate::db::schema::{attempts, claims, operations, outbox};
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::{OrderId, TenantId};
@@ -27,6 +29,9 @@ use crate::{json, on_db};
 
 /// How long the repeated export of an order waits for the order to be fetched from the shop.
 const FETCH_HEAD_START: Duration = Duration::from_secs(15);
+
+/// The command name of an operation that tells a shop of a rejection.
+const ANNOUNCE_REJECTION: &str = "orders.announce_rejection";
 
 /// Queues a notification for the shop that sold the order. Returns `false`, and writes nothing, if
 /// that shop cannot be notified.
@@ -69,15 +74,49 @@ pub fn announce_cancellation(
     notify_shop(db, cause, order, &message)
 }
 
+/// Tells the shop why the ERP has rejected its order, under the new operation that `cause` names.
+/// Writes nothing unless the shop has asked for rejections.
+pub fn announce_rejection(
+    db: &mut Db,
+    cause: Cause<'_>,
+    order: &OrderRow,
+    reason: String,
+) -> Result<(), DbError> {
+    let Some(shop) = Destination::shop(&order.channel) else {
+        return Ok(());
+    };
+
+    let connection = connection::find(db, cause.tenant_id, shop)?;
+    let has_asked =
+        connection.is_some_and(|connection| ShopWebhook::wants_rejections(&connection.options));
+    if !has_asked {
+        return Ok(());
+    }
+
+    let is_queued = notify_shop(db, cause, order, &ShopMessage::Rejected { reason })?;
+    if !is_queued {
+        return Ok(());
+    }
+
+    let order_id = &order.order_id;
+    begin_command(db, cause, ANNOUNCE_REJECTION, order_id, &order.client_id)
+}
+
 /// Withdraws the message of [`announce_cancellation`] if it is still waiting or a dead letter, and
 /// completes its operation. That message would cancel a reopened order in the shop again.
 pub fn withdraw_announcement(tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), DbError> {
+    withdraw_notification(tx, order, Kind::CancelledAtErp)
+}
+
+/// Withdraws an order's notifications of this kind that are still waiting or dead letters, because
+/// they are no longer true. Their operations are then complete.
+pub fn withdraw_notification(tx: &mut Tx<'_>, order: &OrderRow, kind: Kind) -> Result<(), DbError> {
     let tenant_id = &tx.request.tenant_id;
 
     let operation_ids: Vec<String> = on_db!(&mut *tx.db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(&order.order_id))
-        .filter(outbox::kind.eq(Kind::CancelledAtErp))
+        .filter(outbox::kind.eq(kind))
         .filter(outbox::state.eq_any([State::Waiting, State::DeadLetter])))
         .set(outbox::state.eq(State::Withdrawn))
         .returning(outbox::operation_id)
@@ -133,6 +172,26 @@ fn states_of_messages(
         .load(conn))?)
 }
 
+/// How many of an order's messages the ERP has accepted, apart from those that the cleaner has
+/// deleted.
+pub fn count_delivered(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<usize, DbError> {
+    let states: Vec<State> = on_db!(db, conn => outbox::table
+        .filter(outbox::tenant_id.eq(tenant_id))
+        .filter(outbox::order_id.eq(order_id))
+        .filter(outbox::kind.eq_any(MessageType::TEXTS))
+        .select(outbox::state)
+        .load(conn))?;
+
+    let delivered = states
+        .into_iter()
+        .filter(|state| *state == State::Delivered);
+    Ok(delivered.count())
+}
+
 /// Where an order's messages to the ERP stood when its sale was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErpBacklog {
@@ -178,10 +237,11 @@ pub fn backlog(
     // A failed reopening or amendment may have left the sale half changed, so its dead letter
     // counts like a message that is still on its way.
     for (kind, state) in messages {
-        let rewrites_sale = matches!(
-            kind,
-            Kind::Erp(MessageType::OrderReopened | MessageType::OrderAmended)
-        );
+        let rewrites_sale = match kind {
+            Kind::Erp(MessageType::OrderReopened) => true,
+            Kind::Erp(message_type) => message_type.is_change(),
+            _ => false,
+        };
         if state != State::DeadLetter || rewrites_sale {
             return Ok(ErpBacklog::Pending);
         }
@@ -231,8 +291,8 @@ pub fn withdraw_unsent_refund(tx: &mut Tx<'_>, refund: &RefundRow) -> Result<boo
     Ok(!operation_ids.is_empty())
 }
 
-/// Queues the payments and then the refunds of a reopened order again, behind its new export. Their
-/// first messages were withdrawn when the order was cancelled.
+/// Queues the payments, their reversals and the refunds of a reopened order again, behind its new
+/// export. Their first messages were withdrawn when the order was cancelled.
 pub fn requeue_money(tx: &mut Tx<'_>, row: &OrderRow, ledger: &Ledger) -> Result<(), DbError> {
     let order = ledger.order();
 
@@ -250,7 +310,25 @@ pub fn requeue_money(tx: &mut Tx<'_>, row: &OrderRow, ledger: &Ledger) -> Result
             payment: &payment,
             released_order: releases_order.then_some(order),
         };
-        enqueue_in_new_operation(tx, row, notice)?;
+        enqueue_in_new_operation(tx, row, notice, ledger)?;
+    }
+
+    let erp = connectors::capabilities(tx.db, &tx.request.tenant_id)?;
+    for entry in ledger.reversals() {
+        let reversed_payment = payments
+            .iter()
+            .find(|stored| Some(&stored.payment_id) == entry.payment_id.as_ref());
+        if erp.reverses_payments
+            && let Some(stored) = reversed_payment
+        {
+            let notice = Notice::PaymentReversed {
+                payment_id: &stored.payment_id,
+                payment_reference: stored.reference.as_deref(),
+                reversal: &entry.reversal,
+                order,
+            };
+            enqueue_in_new_operation(tx, row, notice, ledger)?;
+        }
     }
 
     let refunds = ledger.refunds();
@@ -265,7 +343,7 @@ pub fn requeue_money(tx: &mut Tx<'_>, row: &OrderRow, ledger: &Ledger) -> Result
             earlier: &refunds[..index],
             order,
         });
-        enqueue_in_new_operation(tx, row, notice)?;
+        enqueue_in_new_operation(tx, row, notice, ledger)?;
     }
 
     Ok(())
@@ -277,6 +355,7 @@ fn enqueue_in_new_operation(
     tx: &mut Tx<'_>,
     order: &OrderRow,
     notice: Notice<'_>,
+    ledger: &Ledger,
 ) -> Result<(), DbError> {
     let operation_id = new_operation_id();
     let cause = Cause {
@@ -285,7 +364,7 @@ fn enqueue_in_new_operation(
     };
 
     begin_operation(tx.db, cause, &order.order_id, &tx.request.client_id)?;
-    enqueue_notice(tx.db, cause, order, notice)?;
+    enqueue_notice(tx.db, cause, order, notice, ledger)?;
     Ok(())
 }
 
@@ -316,7 +395,7 @@ pub(crate) fn fetch_before_export(tx: &mut Tx<'_>, order: &OrderRow) -> Result<(
     Ok(())
 }
 
-/// Raises the issue of an amendment that the ERP has rejected, with the old and the new values.
+/// Raises the issue of a change that the ERP has rejected, with the old and the new values.
 pub(crate) fn report_rejected_change(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -330,18 +409,75 @@ pub(crate) fn report_rejected_change(
         .first(conn))?;
     let changes = changes_in_amendment(&payload);
 
-    let issue = Issue::new(IssueCode::ChangeRejected)
-        .subject(message_id)
-        .detail(reason);
-
-    // An amendment that changes no content was sent only because a hold began or ended.
+    // A message that changes no content was sent only because a hold began or ended.
     let issue = if changes.is_empty() {
-        issue.value("the goods were to be stopped or released")
+        decision::hold_not_applied(reason)
     } else {
-        issue.changes(&changes)
+        Issue::new(IssueCode::ChangeRejected)
+            .detail(reason)
+            .changes(&changes)
+    };
+
+    of_erp::update(db, tenant_id, order, |issues| {
+        issues.raise(issue.subject(message_id));
+    })
+}
+
+/// Raises the issue of a shop's cancellation that the ERP has declined, unless the inbox does. Call
+/// this after the order's new state is stored.
+///
+/// The cancellation's operation has failed, which is all that an ERP without holds needs. Any other
+/// ERP now holds the rest of the goods, and only this issue shows that.
+pub(crate) fn report_declined_cancellation(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+) -> Result<(), DbError> {
+    let erp = connectors::capabilities(db, tenant_id)?;
+    if !erp.can_stop_goods() || is_followed_by_inbox(db, tenant_id, order)? {
+        return Ok(());
+    }
+
+    let ledger = ledger::find(db, tenant_id, &order.order_id)?;
+    let Some(issue) = ledger.as_ref().and_then(decision::client_cancel_declined) else {
+        return Ok(());
     };
 
     of_erp::update(db, tenant_id, order, |issues| issues.raise(issue))
+}
+
+/// Raises an issue if the latest refund is for goods that have not left, unless the inbox does. Call
+/// this for an ERP that keeps such goods on its delivery order.
+pub(crate) fn report_refunded_goods(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+    ledger: &Ledger,
+) -> Result<(), DbError> {
+    let latest_refund = ledger.refunds().last();
+    let names_goods = latest_refund.is_some_and(|refund| !refund.split.items.is_empty());
+    if !names_goods || !ledger.has_refunded_unshipped_goods() {
+        return Ok(());
+    }
+
+    // A cancelled or fully refunded order does not ship at all, or has an issue that says so.
+    let is_ended = !ledger.state().is_active() || ledger.balance().is_fully_refunded();
+    if is_ended || is_followed_by_inbox(db, tenant_id, order)? {
+        return Ok(());
+    }
+
+    // The order's version is the subject, so each further refund is a new issue.
+    let issue = Issue::new(IssueCode::RefundedGoodsOpen).subject(&order.version.to_string());
+    of_erp::update(db, tenant_id, order, |issues| issues.raise(issue))
+}
+
+/// Whether the order's channel is a connected shop, so that the inbox raises the order's issues.
+fn is_followed_by_inbox(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+) -> Result<bool, DbError> {
+    Ok(shop::find(db, tenant_id, &order.channel)?.is_some())
 }
 
 /// How the order in an amendment's payload differs from the previous order in the same payload. The
@@ -382,6 +518,7 @@ impl Sender<'_> {
         db: &mut Db,
         order: &OrderRow,
         notice: Notice<'_>,
+        ledger: &Ledger,
     ) -> Result<Option<String>, DbError> {
         let operation_id = new_operation_id();
         let cause = Cause {
@@ -391,7 +528,7 @@ impl Sender<'_> {
             now: db.now()?,
             has_erp: true,
         };
-        if !enqueue_notice(db, cause, order, notice)? {
+        if !enqueue_notice(db, cause, order, notice, ledger)? {
             return Ok(None);
         }
 

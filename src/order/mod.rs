@@ -6,6 +6,7 @@
 //! After the order has been compared with its sale in the ERP, [`differences`] raises the issues,
 //! [`bookkeeping`] asks the ERP to book what is missing, and [`verdicts`] reads the results.
 
+pub mod advice;
 pub mod bookkeeping;
 pub mod decision;
 pub mod differences;
@@ -13,7 +14,11 @@ pub mod erase;
 pub mod history;
 pub mod ledger;
 pub mod lifecycle;
+pub mod money_issues;
+pub mod questions;
 pub mod rejected;
+mod restate;
+mod tax_issues;
 pub(crate) mod transition;
 mod update;
 pub mod verdicts;

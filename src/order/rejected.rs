@@ -4,22 +4,23 @@
 //! operator confirms or abandons it. The operation of the first export is final, so a new export
 //! belongs to the command that causes it. Every function needs the order's row to be locked.
 
-use model::ledger::{LedgerEvent, StateEvent};
-use model::order::Order;
+use model::ledger::{Ledger, LedgerEvent, StateEvent};
 
-use super::Update;
+use super::{Update, ledger, lifecycle, restate};
 use crate::connectors::MessageType;
 use crate::db::DbError;
 use crate::idempotency::operation;
 use crate::idempotency::tx::Tx;
 use crate::issues::{self, IssueCode};
-use crate::outbox::{self, State, cause, ordering};
+use crate::outbox::{self, Kind, State, cause, ordering};
 use crate::store::connection::Destination;
 use crate::store::order::{self, Change, NewOrder, OrderRow};
 
-/// Stores `order` in place of the rejected one, and queues its export. Returns `false` if no export
-/// was queued, because the tenant no longer has an ERP. The caller changes the order's state.
-pub fn reexport(tx: &mut Tx<'_>, rejected: &OrderRow, order: &Order) -> Result<bool, DbError> {
+/// Stores the order of `ledger` in place of the rejected one, and queues its export. Returns `false`
+/// if no export was queued, because the tenant no longer has an ERP. The caller changes the order's
+/// state.
+pub fn reexport(tx: &mut Tx<'_>, rejected: &OrderRow, ledger: &Ledger) -> Result<bool, DbError> {
+    lifecycle::withdraw_notification(tx, rejected, Kind::RejectedByErp)?;
     requeue_held_back_messages(tx, rejected)?;
 
     let request = tx.request;
@@ -28,26 +29,26 @@ pub fn reexport(tx: &mut Tx<'_>, rejected: &OrderRow, order: &Order) -> Result<b
         order_id: &rejected.order_id,
         client_id: &request.client_id,
         operation_id: &request.operation_id,
-        order,
+        order: ledger.order(),
         now: tx.now,
     };
     order::replace(tx.db, rejected, &replacement)?;
 
-    outbox::enqueue_order(
+    outbox::enqueue_order_again(
         tx.db,
         cause(tx),
         MessageType::OrderReplaced,
-        &rejected.order_id,
-        order,
+        rejected,
+        ledger,
     )
 }
 
 /// Exports the order again without any change. Returns `false` if the tenant no longer has an ERP.
 pub fn retry(tx: &mut Tx<'_>, rejected: &OrderRow) -> Result<bool, DbError> {
-    let order = order::whole(tx.db, &tx.request.tenant_id, rejected)?;
+    let ledger = ledger::load(tx.db, &tx.request.tenant_id, rejected)?;
 
     change_state(tx, rejected, StateEvent::Resubmitted)?;
-    reexport(tx, rejected, &order)
+    reexport(tx, rejected, &ledger)
 }
 
 /// Confirms the order without a new export, because an operator has found it in the ERP after all.
@@ -59,6 +60,7 @@ pub fn confirm(
 ) -> Result<(), DbError> {
     let tenant_id = &tx.request.tenant_id;
 
+    lifecycle::withdraw_notification(tx, rejected, Kind::RejectedByErp)?;
     requeue_held_back_messages(tx, rejected)?;
     change_state(tx, rejected, StateEvent::Exported)?;
 
@@ -67,6 +69,9 @@ pub fn confirm(
         ..Change::default()
     };
     order::change(tx.db, tenant_id, rejected, &change, tx.now)?;
+
+    // No message was queued for a hold that began or ended while the order was rejected.
+    restate::after_missed_message(tx.db, tenant_id, &rejected.order_id, &tx.request.trace_id)?;
 
     // Normally the delivery of the export makes the next message due, but there is no export here.
     for destination in Destination::Erp.sharing() {

@@ -8,7 +8,7 @@
 
 use model::ledger::{LedgerEvent, StateEvent};
 
-use super::{Update, decision, lifecycle};
+use super::{Update, decision, lifecycle, restate};
 use crate::connectors::{self, Failure, MessageType};
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
@@ -41,12 +41,28 @@ pub(crate) struct Transition<'a> {
     pub(crate) trace_id: &'a str,
     /// Why the attempt failed.
     pub(crate) failure: Option<&'a Failure>,
+    /// Whether the message has ended although the destination may never have read it: an operator
+    /// has resolved it, or the destination already had its subject before the first attempt.
+    pub(crate) may_be_unread: bool,
 }
 
 impl Transition<'_> {
     /// Whether the ERP has just accepted the order.
     fn is_delivered_export(&self) -> bool {
         self.state == State::Delivered && self.kind.is_export()
+    }
+
+    /// Whether the ERP may have missed the desired state of this message, and nobody has decided
+    /// about that state. An operator who resolves a change or a cancellation has.
+    fn may_have_lost_desired_state(&self) -> bool {
+        let Kind::Erp(message_type) = self.kind else {
+            return false;
+        };
+
+        let is_about_something_else = message_type.is_export()
+            || message_type.is_money()
+            || message_type == MessageType::OrderReopened;
+        self.may_be_unread && is_about_something_else
     }
 
     /// Whether another message of the order may be waiting behind this one. Every message after the
@@ -94,7 +110,9 @@ pub(crate) fn apply(
                 mail::set_status(order.db, tenant_id, transition.message_id, status, now)?;
                 FollowUp::None
             }
-            Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp => FollowUp::None,
+            Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp | Kind::RejectedByErp => {
+                FollowUp::None
+            }
         };
 
         let operation_id = transition.operation_id.to_owned();
@@ -124,6 +142,13 @@ pub(crate) fn apply(
         .map(|export| (export.order, export.erp_reference))
         .collect();
     order::save_exported(db, tenant_id, &exported, now)?;
+
+    for transition in transitions {
+        if transition.may_have_lost_desired_state() {
+            let order_id = &transition.order.order_id;
+            restate::after_missed_message(db, tenant_id, order_id, transition.trace_id)?;
+        }
+    }
 
     // Refunds have their own queue to the ERP, and a delivered order or payment unblocks that too.
     let order_ids: Vec<&OrderId> = transitions
@@ -156,7 +181,11 @@ fn rejection_code(kind: Kind) -> Code {
         Kind::Mail => Code::RefusedByMailServer,
 
         Kind::Erp(
-            MessageType::OrderCreated | MessageType::OrderReplaced | MessageType::OrderAmended,
+            MessageType::OrderCreated
+            | MessageType::OrderReplaced
+            | MessageType::OrderAmended
+            | MessageType::OrderHeld
+            | MessageType::OrderReleased,
         ) => Code::RefusedByErp,
 
         // An ERP rejects a cancellation when it is too late.
@@ -167,8 +196,10 @@ fn rejection_code(kind: Kind) -> Code {
         Kind::Shipped
         | Kind::Fulfilled
         | Kind::CancelledAtErp
+        | Kind::RejectedByErp
         | Kind::Erp(
             MessageType::PaymentReceived
+            | MessageType::PaymentReversed
             | MessageType::RefundCreated
             | MessageType::RefundWithdrawn
             | MessageType::BookkeepingDue
@@ -215,15 +246,14 @@ impl<'a> OrderOfMessage<'a> {
         message_type: MessageType,
         transition: &Transition<'_>,
     ) -> Result<FollowUp, DbError> {
-        use MessageType::{
-            OrderAmended, OrderCancelled, OrderCreated, OrderReopened, OrderReplaced,
-        };
+        use MessageType::{OrderCancelled, OrderCreated, OrderReopened, OrderReplaced};
 
         let (tenant_id, row) = (self.tenant_id, self.row);
 
         match (message_type, transition.state) {
             (OrderCreated | OrderReplaced, State::Rejected) => {
                 self.fail_export(StateEvent::ExportRejected)?;
+                self.announce_rejection(transition.failure)?;
             }
             (OrderCreated | OrderReplaced, State::Abandoned) => {
                 self.fail_export(StateEvent::ExportAbandoned)?;
@@ -235,6 +265,7 @@ impl<'a> OrderOfMessage<'a> {
             (OrderCancelled, State::Rejected) => {
                 issues::on_cancel_rejected(self.db, tenant_id, row, transition.operation_id)?;
                 self.change_state(StateEvent::CancelDeclined)?;
+                lifecycle::report_declined_cancellation(self.db, tenant_id, row)?;
             }
             (OrderCancelled, State::Abandoned) => self.change_state(StateEvent::CancelAbandoned)?,
 
@@ -243,10 +274,13 @@ impl<'a> OrderOfMessage<'a> {
                 self.change_state(StateEvent::CancelledInErp)?;
             }
 
-            (OrderAmended, State::Delivered) => {
-                issues::of_erp::update(self.db, tenant_id, row, decision::on_amended)?;
+            (_, State::Delivered) if message_type.is_change() => {
+                let erp = connectors::capabilities(self.db, tenant_id)?;
+                issues::of_erp::update(self.db, tenant_id, row, |issues| {
+                    decision::on_amended(issues, erp);
+                })?;
             }
-            (OrderAmended, State::Rejected) => {
+            (_, State::Rejected) if message_type.is_change() => {
                 let message_id = transition.message_id;
                 let reason = transition.failure.map(ToString::to_string);
                 let reason = reason.unwrap_or_default();
@@ -259,8 +293,9 @@ impl<'a> OrderOfMessage<'a> {
         // To stop goods, some messages cancel the sale for a moment, and the poll of the ERP must
         // not take that for a real cancellation. The poll discards what it read before the order's
         // last change, so an empty change is recorded here.
-        let may_cancel_sale_briefly = matches!(message_type, OrderReopened | OrderAmended)
-            || (message_type.is_refund() && connectors::follows_ledger(self.db, tenant_id)?);
+        let can_stop_goods = message_type.is_change() || message_type.is_refund();
+        let may_cancel_sale_briefly = message_type == OrderReopened
+            || (can_stop_goods && connectors::follows_ledger(self.db, tenant_id)?);
         if may_cancel_sale_briefly && transition.state != State::Waiting {
             order::change(self.db, tenant_id, row, &Change::default(), self.now)?;
         }
@@ -315,6 +350,22 @@ impl<'a> OrderOfMessage<'a> {
         self.update_operations(&held_back, Status::Unresolved, None)?;
 
         self.change_state(event)
+    }
+
+    /// Tells a shop that has asked for it why the ERP has rejected its order.
+    fn announce_rejection(&mut self, failure: Option<&Failure>) -> Result<(), DbError> {
+        // An order whose cancellation was pending is now cancelled, and needs no correction.
+        let current = order::find(self.db, self.tenant_id, &self.row.order_id)?;
+        let is_rejected = current.is_some_and(|row| row.status == order::Status::Rejected);
+        if !is_rejected {
+            return Ok(());
+        }
+
+        // The operation of the export has failed for good, so the notification needs its own.
+        let operation_id = lifecycle::new_operation_id();
+        let cause = self.cause(&operation_id);
+        let reason = failure.map(ToString::to_string).unwrap_or_default();
+        lifecycle::announce_rejection(self.db, cause, self.row, reason)
     }
 
     /// Completes the pending cancellation of an order whose export has failed. The ERP has nothing

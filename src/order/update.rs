@@ -3,7 +3,7 @@
 use model::ledger::{Ledger, LedgerEvent, LedgerRejection, OrderState, StateEvent};
 
 use super::decision::{self, OrderDecision};
-use super::ledger;
+use super::{ledger, money_issues, restate};
 use crate::connectors::{self, Capabilities, MessageType, Notice, RefundNotice};
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
@@ -115,7 +115,12 @@ impl<'a> Update<'a> {
         };
 
         let notice = self.notice(message_type)?;
-        outbox::enqueue_notice(db, cause, self.row, notice)
+        let is_queued = outbox::enqueue_notice(db, cause, self.row, notice, self.after())?;
+
+        if is_queued && self.decision.needs_hold_message {
+            restate::send(db, cause, self.row, self.after(), self.erp)?;
+        }
+        Ok(is_queued)
     }
 
     /// The content of the message that tells the ERP of the event.
@@ -125,6 +130,21 @@ impl<'a> Update<'a> {
         let releases_hold = self.decision.releases_hold;
 
         match (&self.event, message_type) {
+            // Any event can lead to these three, if the ERP does not accept its own message.
+            (_, MessageType::OrderHeld) => Ok(Notice::OrderHeld { order }),
+            (_, MessageType::OrderReleased) => Ok(Notice::OrderReleased { order }),
+            (_, MessageType::OrderAmended) => Ok(Notice::OrderAmended {
+                order,
+                previous: before.order(),
+                releases_hold,
+            }),
+
+            (LedgerEvent::PaymentReversed(payment, reversal), _) => Ok(Notice::PaymentReversed {
+                payment_id: payment.id.as_deref().unwrap_or_default(),
+                payment_reference: payment.reference.as_deref(),
+                reversal,
+                order,
+            }),
             (LedgerEvent::Paid(payment_id, payment), _) => Ok(Notice::PaymentReceived {
                 payment_id,
                 payment,
@@ -149,11 +169,6 @@ impl<'a> Update<'a> {
                     order,
                 }))
             }
-            (_, MessageType::OrderAmended) => Ok(Notice::OrderAmended {
-                order,
-                previous: before.order(),
-                releases_hold,
-            }),
             (_, MessageType::OrderReopened) => Ok(Notice::OrderReopened {
                 order,
                 held: after.awaits_payment(),
@@ -180,12 +195,14 @@ impl<'a> Update<'a> {
                 decision::ask_operator(issues, issue);
             }
             decision::check_repayment(issues, &self.event, after);
+            money_issues::on_event(issues, &self.event, after);
             decision::review(issues, after, self.erp);
         })
     }
 
     /// Stores anew how each refund is split into credit, repayment and waived money. An event can
     /// change the split of an earlier refund: reducing the order turns a credit into a repayment.
+    /// An event can also say how an earlier refund's money went back.
     fn save_splits_of_refunds(&self, db: &mut Db) -> Result<(), DbError> {
         if self.before.refunds().is_empty() {
             return Ok(());
@@ -194,6 +211,11 @@ impl<'a> Update<'a> {
         for stored in refund::of_order(db, self.tenant_id, &self.row.order_id)? {
             if let Some(entry) = self.after().refund(&stored.refund_id) {
                 refund::save_split(db, &stored, &entry.split)?;
+
+                let before = self.before.refund(&stored.refund_id);
+                if before.is_some_and(|before| before.refund != entry.refund) {
+                    refund::replace(db, &stored, &entry.refund)?;
+                }
             }
         }
         Ok(())
@@ -239,9 +261,24 @@ fn problem_of(rejection: LedgerRejection, event: &LedgerEvent, row: &OrderRow) -
                 refundable.normalize()
             ),
         ),
+        LedgerRejection::ReversalTooHigh(reversible) => (
+            Code::ReversalTooHigh,
+            format!(
+                "Only {} {currency} of the payment can still be reversed.",
+                reversible.normalize()
+            ),
+        ),
+        LedgerRejection::DuplicateReversal => (
+            Code::DuplicateReversal,
+            "A reversal with this reference was recorded with another idempotency key.".to_owned(),
+        ),
         LedgerRejection::UnknownRefund => (
             Code::OrderClosed,
             "The order has no such refund.".to_owned(),
+        ),
+        LedgerRejection::NothingToAssign => (
+            Code::OrderClosed,
+            "The answer would no longer change which goods ship.".to_owned(),
         ),
         LedgerRejection::AlreadyShipped => (
             Code::OrderNotReplaceable,

@@ -40,9 +40,13 @@ pub fn checking(db: &mut Db, tenant_id: &TenantId) -> Result<Checking, DbError> 
         return Ok(Checking::Unsupported);
     }
 
-    // Before the first poll, the lag counts from the last change of the connection.
-    let polled_until = erp.polled_until.unwrap_or(erp.updated_at);
-    let is_behind = polled_until + MAX_LAG < db.now()?;
+    let is_behind = if connectors::is_polled(&erp) {
+        // Before the first poll, the lag counts from the last change of the connection.
+        let polled_until = erp.polled_until.unwrap_or(erp.updated_at);
+        polled_until + MAX_LAG < db.now()?
+    } else {
+        connection::rounds::have_stopped(db, &erp, MAX_LAG)?
+    };
     let is_failing = erp.poll_error.is_some();
     let is_paused = erp.paused_at.is_some();
     if is_behind || is_failing || is_paused {
@@ -67,6 +71,7 @@ pub fn of_order(
             comparison: None,
             checked_at: None,
             due_at: None,
+            invoicing_waits_for: None,
         };
         return Ok((never_checked, checking));
     }

@@ -6,20 +6,20 @@ use std::fmt::Write as _;
 use diesel::dsl::{count_star, min, sql};
 use diesel::prelude::*;
 use diesel::sql_types::Bool;
-use model::ledger::OrderState;
+use model::ledger::{Ledger, OrderState};
 use model::order::Order;
 
 use super::message::{Kind, PENDING, State};
-use crate::connectors::{self, MessageType, Notice, ShopMessage};
+use crate::connectors::{self, DesiredState, MessageType, Notice, ShopMessage, desired};
 use crate::db::schema::outbox;
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::tx::Tx;
 use crate::idempotency::{RequestContext, Retention, operation};
-use crate::json::Json;
+use crate::json::{self, Json};
 use crate::on_db;
 use crate::store::connection::Destination;
-use crate::store::order::{FIRST_VERSION, OrderRow, reference};
+use crate::store::order::{FIRST_VERSION, OrderRow, reference, sequence};
 use crate::telemetry::trace::traceparent;
 
 /// The command that causes a message.
@@ -55,34 +55,52 @@ pub fn cause<'a>(tx: &Tx<'a>) -> Cause<'a> {
     }
 }
 
-/// Enqueues a message to the ERP behind the order's earlier ones. Returns `false` and writes
-/// nothing if no ERP gets this order.
+/// Enqueues a message to the ERP behind the order's earlier ones. `ledger` is the order's ledger
+/// after the event that the message announces. Returns `false` and writes nothing if no ERP gets
+/// this order. The order's row must be locked.
 pub fn enqueue_notice(
     db: &mut Db,
     cause: Cause<'_>,
     order: &OrderRow,
     notice: Notice<'_>,
+    ledger: &Ledger,
 ) -> Result<bool, DbError> {
     // A reopening is queued only for a sale that may exist.
     let is_wanted =
         matches!(notice, Notice::OrderReopened { .. }) || goes_to_erp(db, cause, order)?;
-    if is_wanted {
-        let message_type = notice.message_type();
-        let to = if message_type.is_accounting() {
-            Destination::Refunds
-        } else {
-            Destination::Erp
-        };
-        append(
-            db,
-            cause,
-            Kind::Erp(message_type),
-            to,
-            Subject::next_of(order),
-            &notice.fields(),
-        )?;
+    if !is_wanted {
+        return Ok(false);
     }
-    Ok(is_wanted)
+
+    let message_type = notice.message_type();
+    let to = if message_type.is_accounting() {
+        Destination::Refunds
+    } else {
+        Destination::Erp
+    };
+
+    let mut fields = notice.fields();
+    if notice.has_desired_state() {
+        fields.push((
+            desired::FIELD,
+            next_desired_state(db, cause, order, ledger)?,
+        ));
+    }
+
+    let subject = Subject::next_of(order);
+    append(db, cause, Kind::Erp(message_type), to, subject, &fields)?;
+    Ok(true)
+}
+
+/// The desired state of a ledger, with a sequence that makes it the newest one of its order.
+fn next_desired_state(
+    db: &mut Db,
+    cause: Cause<'_>,
+    order: &OrderRow,
+    ledger: &Ledger,
+) -> Result<Json, DbError> {
+    let sequence = sequence::next(db, cause.tenant_id, order, cause.now)?;
+    Ok(DesiredState::of(ledger).to_json(sequence))
 }
 
 /// Whether the ERP gets messages about this order. It does not if its kind is `none`, or was when
@@ -125,15 +143,24 @@ pub fn has_open_export(
     tenant_id: &TenantId,
     order_id: &OrderId,
 ) -> Result<bool, DbError> {
+    Ok(open_export(db, tenant_id, order_id)?.is_some())
+}
+
+/// The state of the order's export, if that is waiting, in flight, or a dead letter.
+pub fn open_export(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Option<State>, DbError> {
     let found = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
         .filter(outbox::kind.eq_any(Kind::exports()))
         .filter(outbox::state.eq_any(State::open()))
-        .select(outbox::message_id)
-        .first::<String>(conn)
+        .select(outbox::state)
+        .first::<State>(conn)
         .optional());
-    Ok(found?.is_some())
+    Ok(found?)
 }
 
 /// Enqueues a mail to the order's customer behind the earlier ones. Returns the message id.
@@ -165,38 +192,76 @@ pub fn enqueue_shop_notification(
         ShopMessage::Shipped { .. } | ShopMessage::TrackingChanged { .. } => Kind::Shipped,
         ShopMessage::Fulfilled => Kind::Fulfilled,
         ShopMessage::Cancelled { .. } => Kind::CancelledAtErp,
+        ShopMessage::Rejected { .. } => Kind::RejectedByErp,
     };
     let content = message.fields(order.external_order_id.as_deref());
     append(db, cause, kind, shop, Subject::next_of(order), &content)?;
     Ok(())
 }
 
-/// Enqueues the export of an order. An export always takes the first position, so a waiting payment
-/// also follows a replacement. Returns `false` and writes nothing if the tenant has no ERP.
+/// Enqueues the export of an order that this command creates. Returns `false` and writes nothing if
+/// the tenant has no ERP.
 pub fn enqueue_order(
     db: &mut Db,
     cause: Cause<'_>,
-    message_type: MessageType,
     order_id: &OrderId,
     order: &Order,
 ) -> Result<bool, DbError> {
     if !cause.has_erp {
         return Ok(false);
     }
-    let reference = reference(order_id, order);
-    append(
+
+    let ledger = Ledger::new(order.clone());
+    let state = DesiredState::of(&ledger).to_json(sequence::first(cause.now));
+    append_export(db, cause, MessageType::OrderCreated, order_id, order, state)?;
+    Ok(true)
+}
+
+/// Enqueues another export of a locked order that the ERP does not have, as its `ledger` is now.
+/// Returns `false` and writes nothing if the tenant has no ERP.
+pub fn enqueue_order_again(
+    db: &mut Db,
+    cause: Cause<'_>,
+    message_type: MessageType,
+    row: &OrderRow,
+    ledger: &Ledger,
+) -> Result<bool, DbError> {
+    if !cause.has_erp {
+        return Ok(false);
+    }
+
+    let state = next_desired_state(db, cause, row, ledger)?;
+    append_export(
         db,
         cause,
-        Kind::Erp(message_type),
-        Destination::Erp,
-        Subject {
-            order_id,
-            reference: &reference,
-            position: FIRST_VERSION,
-        },
-        &connectors::message::export(order),
+        message_type,
+        &row.order_id,
+        ledger.order(),
+        state,
     )?;
     Ok(true)
+}
+
+/// An export always takes the first position, so a waiting payment also follows a replacement.
+fn append_export(
+    db: &mut Db,
+    cause: Cause<'_>,
+    message_type: MessageType,
+    order_id: &OrderId,
+    order: &Order,
+    desired_state: Json,
+) -> Result<(), DbError> {
+    let subject = Subject {
+        order_id,
+        reference: &reference(order_id, order),
+        position: FIRST_VERSION,
+    };
+    let mut fields = connectors::message::export(order);
+    fields.push((desired::FIELD, desired_state));
+
+    let kind = Kind::Erp(message_type);
+    append(db, cause, kind, Destination::Erp, subject, &fields)?;
+    Ok(())
 }
 
 #[derive(Insertable)]
@@ -459,9 +524,18 @@ pub fn backlog(db: &mut Db) -> Result<Vec<Backlog>, DbError> {
     Ok(found?)
 }
 
-/// Enqueues a copy of a finished message for another operation. The copy starts with an unknown
+/// Enqueues a copy of a delivered export for another operation. The copy starts with an unknown
 /// outcome, so it is looked up before it is sent. The order's row must be locked.
-pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), DbError> {
+///
+/// The copy has the desired state of `ledger`, because the order may have been held or refunded
+/// since its first export.
+pub fn repeat(
+    db: &mut Db,
+    cause: Cause<'_>,
+    message_id: &str,
+    order: &OrderRow,
+    ledger: &Ledger,
+) -> Result<(), DbError> {
     let (kind, destination, order_id, position, payload): (
         Kind,
         Destination,
@@ -472,6 +546,16 @@ pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), DbE
         .find((cause.tenant_id, message_id))
         .select((outbox::kind, outbox::destination, outbox::order_id, outbox::position, outbox::payload))
         .first(conn))?;
+
+    let Ok(original) = json::parse(payload.as_bytes()) else {
+        return Err(DbError::Bug(format!("message {message_id} cannot be read")));
+    };
+    let mut fields = original.fields_except(desired::FIELD);
+    fields.push((
+        desired::FIELD.into(),
+        next_desired_state(db, cause, order, ledger)?,
+    ));
+
     let row = NewMessage {
         tenant_id: cause.tenant_id.clone(),
         message_id: new_message_id(),
@@ -481,7 +565,7 @@ pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), DbE
         order_id,
         position,
         state: State::Waiting,
-        payload,
+        payload: Json::Object(fields).to_string(),
         created_at: cause.now,
         next_attempt_at: cause.now,
         unknown_since: Some(cause.now),

@@ -65,6 +65,8 @@ pub enum Kind {
     Fulfilled,
     /// To the shop: the order was cancelled in the ERP, or by an operator.
     CancelledAtErp,
+    /// To the shop: the ERP has rejected the order.
+    RejectedByErp,
 }
 
 text_column!(Kind);
@@ -82,6 +84,7 @@ impl Kind {
                 Kind::Shipped,
                 Kind::Fulfilled,
                 Kind::CancelledAtErp,
+                Kind::RejectedByErp,
             ])
             .collect()
     }
@@ -91,7 +94,11 @@ impl Kind {
     pub fn is_export(self) -> bool {
         match self {
             Kind::Erp(message_type) => message_type.is_export(),
-            Kind::Mail | Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp => false,
+            Kind::Mail
+            | Kind::Shipped
+            | Kind::Fulfilled
+            | Kind::CancelledAtErp
+            | Kind::RejectedByErp => false,
         }
     }
 
@@ -113,6 +120,7 @@ impl Kind {
             Kind::Shipped => "order.shipped",
             Kind::Fulfilled => "order.fulfilled",
             Kind::CancelledAtErp => "order.cancelled_at_erp",
+            Kind::RejectedByErp => "order.rejected",
         }
     }
 
@@ -125,7 +133,10 @@ impl Kind {
     /// Whether it goes to a shop.
     #[must_use]
     pub fn is_for_shop(self) -> bool {
-        matches!(self, Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp)
+        matches!(
+            self,
+            Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp | Kind::RejectedByErp
+        )
     }
 }
 

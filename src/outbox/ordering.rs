@@ -40,16 +40,28 @@ impl OpenMessage {
         self.kind == message_type.as_str()
     }
 
-    /// Whether this is a payment that is no longer retried, and so waits for an operator.
+    fn message_type(&self) -> Option<MessageType> {
+        MessageType::from_text(&self.kind)
+    }
+
+    /// Whether this is a payment or its reversal that is no longer retried, and so waits for an
+    /// operator.
     fn is_dead_letter_payment(&self) -> bool {
-        self.is(MessageType::PaymentReceived) && self.state == State::DeadLetter
+        let is_payment =
+            self.is(MessageType::PaymentReceived) || self.is(MessageType::PaymentReversed);
+
+        is_payment && self.state == State::DeadLetter
+    }
+
+    /// Whether a message about the goods can overtake this one at all.
+    fn can_be_overtaken(&self) -> bool {
+        self.is(MessageType::PaymentReceived) || self.is_dead_letter_payment()
     }
 
     /// Whether this is a payment or a refund that the ERP has rejected. It needs an operator, but
     /// blocks no other message, because the ERP certainly does not have it.
     fn is_rejected_money(&self) -> bool {
-        let is_refund = MessageType::from_text(&self.kind).is_some_and(MessageType::is_refund);
-        let is_money = self.is(MessageType::PaymentReceived) || is_refund;
+        let is_money = self.message_type().is_some_and(MessageType::is_money);
         let is_rejected =
             self.state == State::DeadLetter && self.last_outcome == Some(Outcome::Rejected);
 
@@ -229,9 +241,10 @@ fn deliverable(messages: &[OpenMessage], cancellations_overtake: bool) -> Vec<&O
 
 /// The message that may overtake the payments at the head of an order's open messages, if any.
 ///
-/// Uncertainty about money must not let the wrong goods ship. So an amendment or a cancellation
-/// overtakes the payments if the first of them waits for an operator. With
-/// `cancellations_overtake`, which depends on the ERP, a cancellation overtakes them at any time.
+/// Uncertainty about money must not let the wrong goods ship. So an amendment, a hold, a release, a
+/// reversal or a cancellation overtakes the payments if the first of them waits for an operator.
+/// With `cancellations_overtake`, which depends on the ERP, a cancellation overtakes them at any
+/// time.
 fn overtaking_message(
     messages: &[OpenMessage],
     cancellations_overtake: bool,
@@ -242,20 +255,20 @@ fn overtaking_message(
     let may_overtake = if candidate.is(MessageType::OrderCancelled) {
         payment_needs_operator || cancellations_overtake
     } else {
-        payment_needs_operator && candidate.is(MessageType::OrderAmended)
+        let can_stop_goods = candidate.message_type().is_some_and(MessageType::is_change)
+            || candidate.is(MessageType::PaymentReversed);
+        payment_needs_operator && can_stop_goods
     };
     may_overtake.then_some(candidate)
 }
 
 /// If an order's open messages begin with one or more payments, the first message after those.
 fn first_behind_payments(messages: &[OpenMessage]) -> Option<&OpenMessage> {
-    if !messages.first()?.is(MessageType::PaymentReceived) {
+    if !messages.first()?.can_be_overtaken() {
         return None;
     }
 
-    messages
-        .iter()
-        .find(|message| !message.is(MessageType::PaymentReceived))
+    messages.iter().find(|message| !message.can_be_overtaken())
 }
 
 /// The total payload size of an order's refund messages, in bytes.

@@ -26,6 +26,11 @@ pub const SCOPES: &[(&str, &str)] = &[
     ("payments:write", "record payments and refunds"),
     ("shipments:read", "read shipments"),
     ("shipments:write", "record shipments"),
+    (
+        "cancellations:write",
+        "record that the ERP has cancelled an order",
+    ),
+    ("checks:write", "have orders checked against the ERP"),
     ("stock:read", "read stock and reservations"),
     ("stock:write", "set stock, reserve and release"),
     ("messages:read", "read messages to customers"),

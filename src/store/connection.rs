@@ -11,11 +11,13 @@ use crate::db::schema::connections;
 use crate::db::{self, Clock, Db, DbError};
 use crate::id::TenantId;
 use crate::store::connection::outcome::Outcome;
+use crate::store::order_check;
 use crate::{locked_on_db, on_db};
 
 mod destination;
 pub mod outcome;
 pub mod poll;
+pub mod rounds;
 
 pub(crate) use connector::deadline;
 pub use connector::erp::none::KIND as NO_ERP;
@@ -253,7 +255,7 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
         Some(before) if has_moved => without_ids(&before.read_mappings()?).to_json(),
         _ => same_kind.unwrap_or(wanted).mappings.clone(),
     };
-    on_db!(db, conn => diesel::insert_into(connections::table).values((
+    on_db!(&mut *db, conn => diesel::insert_into(connections::table).values((
         connections::tenant_id.eq(&wanted.tenant_id),
         connections::destination.eq(wanted.destination),
         connections::kind.eq(&wanted.kind),
@@ -269,6 +271,10 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
         connections::created_at.eq(now),
         connections::updated_at.eq(now),
     )).execute(conn))?;
+
+    if wanted.destination == Destination::Erp {
+        order_check::make_waiting_due(db, &wanted.tenant_id)?;
+    }
     Ok(has_moved)
 }
 
@@ -314,10 +320,11 @@ pub fn save_mappings(
     tenant_id: &TenantId,
     mappings: &Mappings,
 ) -> Result<(), DbError> {
-    on_db!(db, conn => diesel::update(connections::table.find((tenant_id, Destination::Erp)))
+    on_db!(&mut *db, conn => diesel::update(connections::table.find((tenant_id, Destination::Erp)))
         .set(connections::mappings.eq(mappings.to_json()))
         .execute(conn))?;
-    Ok(())
+
+    order_check::make_waiting_due(db, tenant_id)
 }
 
 /// Stores the state of the circuit breaker.

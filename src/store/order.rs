@@ -18,6 +18,8 @@ pub mod channels;
 pub mod debts;
 pub mod excerpt;
 pub mod names;
+pub mod reversals;
+pub mod sequence;
 mod state;
 
 pub use model::ledger::{CancelledBy, Fulfilment, PaymentStatus};
@@ -281,6 +283,8 @@ pub struct OrderRow {
     pub lowered_lines: Option<String>,
     /// Its [`manual_bookings`](OrderRow::manual_bookings), as JSON.
     booked_by_hand: Option<String>,
+    /// Its [`stored_reversals`](OrderRow::stored_reversals), as JSON.
+    reversals: Option<String>,
     /// Its version when it was last reopened. Derived idempotency keys include it, so that a second
     /// cancellation is not mistaken for a retry of the first.
     pub reopened_version: Option<i64>,

@@ -13,8 +13,13 @@ use crate::id::{OrderId, TenantId};
 use crate::store::order::{self, OrderRow, names};
 use crate::{on_db, text_enum};
 
+pub mod queue;
+
 /// An order is checked daily for this long after its last change. The first pass goes back as far.
 pub const RECENT: Duration = Duration::from_hours(30 * 24);
+
+/// [`Check::invoicing_waits_for`] of an order that has an issue of its own about its invoicing.
+pub const STAFF: &str = "staff";
 
 text_enum! {
     /// Whether an order adds up in the ERP.
@@ -41,6 +46,9 @@ pub struct Check {
     pub checked_at: Option<Timestamp>,
     /// When the sale is read again, even if the ERP reports no change.
     pub due_at: Option<Timestamp>,
+    /// What keeps the service from finishing the order's invoicing: [`STAFF`], or the subject of an
+    /// [issue about the connection](crate::issues::of_connection).
+    pub invoicing_waits_for: Option<String>,
 }
 
 #[derive(Queryable, Selectable, Insertable, AsChangeset)]
@@ -50,6 +58,9 @@ struct Row {
     comparison: Option<String>,
     checked_at: Option<Timestamp>,
     due_at: Option<Timestamp>,
+    invoicing_waits_for: Option<String>,
+    /// Only [`queue::postpone`] sets this, and any result clears it.
+    failing_since: Option<Timestamp>,
 }
 
 impl Row {
@@ -58,25 +69,27 @@ impl Row {
         comparison: None,
         checked_at: None,
         due_at: None,
+        invoicing_waits_for: None,
+        failing_since: None,
     };
 }
 
 /// The check of an order.
 pub fn of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Check, DbError> {
     let query = order_checks::table.find((tenant_id, order_id));
-    let row: Option<Row> =
-        on_db!(db, conn => query.select(Row::as_select()).first(conn).optional())?;
-    let Row {
-        verdict,
-        comparison,
-        checked_at,
-        due_at,
-    } = row.unwrap_or(Row::NOT_CHECKED);
+    let found: Option<(Row, Option<Timestamp>)> = on_db!(db, conn => query
+        .select((Row::as_select(), order_checks::requested_at))
+        .first(conn)
+        .optional())?;
+    let (row, requested_at) = found.unwrap_or((Row::NOT_CHECKED, None));
+
     Ok(Check {
-        verdict,
-        comparison: comparison.as_deref().map(order::read).transpose()?,
-        checked_at,
-        due_at,
+        verdict: row.verdict,
+        comparison: row.comparison.as_deref().map(order::read).transpose()?,
+        checked_at: row.checked_at,
+        // A check that the ERP has requested is due from then on.
+        due_at: requested_at.or(row.due_at),
+        invoicing_waits_for: row.invoicing_waits_for,
     })
 }
 
@@ -96,6 +109,8 @@ pub fn save(
         comparison,
         checked_at: check.checked_at,
         due_at: check.due_at,
+        invoicing_waits_for: check.invoicing_waits_for.clone(),
+        failing_since: None,
     };
     on_db!(&mut *db, conn => diesel::insert_into(order_checks::table)
         .values((key(tenant_id, &order.order_id, order.created_at), &row))
@@ -173,24 +188,25 @@ pub fn make_due(db: &mut Db, tenant_id: &TenantId, references: &[String]) -> Res
     Ok(())
 }
 
-/// The references of up to `limit` orders whose check is due, the most overdue first.
-pub fn due(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    now: Timestamp,
-    limit: i64,
-) -> Result<Vec<String>, DbError> {
-    let is_its_order = orders::tenant_id
-        .eq(order_checks::tenant_id)
-        .and(orders::order_id.eq(order_checks::order_id));
-    Ok(on_db!(db, conn => order_checks::table
-        .inner_join(orders::table.on(is_its_order))
+/// Makes the checks of the orders due whose invoicing has stopped, because a setting has changed
+/// that may let it go on.
+pub fn make_waiting_due(db: &mut Db, tenant_id: &TenantId) -> Result<(), DbError> {
+    let now = db.now()?;
+    let waiting = order_checks::table
         .filter(order_checks::tenant_id.eq(tenant_id))
-        .filter(order_checks::due_at.le(now))
-        .order(order_checks::due_at)
-        .limit(limit)
-        .select(orders::reference)
-        .load(conn))?)
+        .filter(order_checks::invoicing_waits_for.is_not_null());
+
+    on_db!(db, conn => diesel::update(waiting).set(order_checks::due_at.eq(now)).execute(conn))?;
+    Ok(())
+}
+
+/// Whether the invoicing of any order [waits for](Check::invoicing_waits_for) this.
+pub fn any_waits_for(db: &mut Db, tenant_id: &TenantId, awaited: &str) -> Result<bool, DbError> {
+    let waiting = order_checks::table
+        .filter(order_checks::tenant_id.eq(tenant_id))
+        .filter(order_checks::invoicing_waits_for.eq(awaited));
+
+    Ok(on_db!(db, conn => diesel::select(exists(waiting)).get_result(conn))?)
 }
 
 /// Makes a check due for up to `limit` orders that were created from `since` on and have never had

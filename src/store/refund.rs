@@ -33,6 +33,8 @@ pub struct RefundRow {
     pub split: Option<String>,
     /// When it was created.
     pub created_at: db::Timestamp,
+    /// When the shop withdrew it. It is then no longer part of its order's ledger.
+    pub withdrawn_at: Option<db::Timestamp>,
 }
 
 /// Inserts a refund. The order must be locked, and the shop's id new to it.
@@ -58,9 +60,11 @@ pub fn save_split(db: &mut Db, row: &RefundRow, split: &Split) -> Result<(), DbE
     Ok(())
 }
 
-/// Deletes a refund. The order must be locked.
-pub fn delete(db: &mut Db, refund: &RefundRow) -> Result<(), DbError> {
-    on_db!(db, conn => diesel::delete(refunds::table.find((&refund.tenant_id, &refund.refund_id))).execute(conn))?;
+/// Marks a refund as withdrawn. Its row stays, so that the shop's id of it stays taken: an ERP would
+/// take a second refund with that id for a duplicate. The order must be locked.
+pub fn withdraw(db: &mut Db, refund: &RefundRow, now: db::Timestamp) -> Result<(), DbError> {
+    let stored = refunds::table.find((&refund.tenant_id, &refund.refund_id));
+    on_db!(db, conn => diesel::update(stored).set(refunds::withdrawn_at.eq(now)).execute(conn))?;
     Ok(())
 }
 
@@ -78,8 +82,19 @@ pub fn find(
     Ok(found?)
 }
 
-/// The refunds of an order, oldest first.
+/// The refunds of an order that are not withdrawn, oldest first.
 pub fn of_order(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Vec<RefundRow>, DbError> {
+    let mut rows = including_withdrawn(db, tenant_id, order_id)?;
+    rows.retain(|row| row.withdrawn_at.is_none());
+    Ok(rows)
+}
+
+/// All refunds that an order has ever had, oldest first.
+pub fn including_withdrawn(
     db: &mut Db,
     tenant_id: &TenantId,
     order_id: &OrderId,

@@ -15,6 +15,21 @@ use crate::id::{OrderId, TenantId};
 use crate::on_db;
 use crate::store::order::{self, names};
 
+/// The items of a shipment that holds everything that is open. A line without an id cannot be
+/// listed.
+#[must_use]
+pub fn open_items(ledger: &Ledger) -> Vec<ShippedLine> {
+    let open = ledger.goods().filter(|(_, goods)| !goods.open().is_zero());
+
+    open.filter_map(|(line, goods)| {
+        Some(ShippedLine {
+            line_id: line.line_id.clone()?,
+            qty: goods.open(),
+        })
+    })
+    .collect()
+}
+
 /// The items of a new shipment, and whether nothing is left to ship after it. Without `items` and
 /// `last` it has everything that is open.
 ///
@@ -24,14 +39,7 @@ use crate::store::order::{self, names};
 pub fn taken(ledger: &Ledger, new: &Shipment) -> Result<(Vec<ShippedLine>, bool), Vec<Violation>> {
     let wanted = &new.items;
     if wanted.is_empty() && new.last.is_none() {
-        let open = ledger.goods().filter(|(_, goods)| !goods.open().is_zero());
-        let items = open.filter_map(|(line, goods)| {
-            Some(ShippedLine {
-                line_id: line.line_id.clone()?,
-                qty: goods.open(),
-            })
-        });
-        return Ok((items.collect(), true));
+        return Ok((open_items(ledger), true));
     }
     let mut sums: HashMap<&str, Decimal> = HashMap::new();
     for item in wanted {

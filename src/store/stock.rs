@@ -20,6 +20,7 @@ use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::{locked_on_db, on_db};
 
+pub mod bulk;
 pub mod figures;
 mod pending;
 mod quantity;
@@ -193,10 +194,10 @@ pub fn put(
         let reserved = reserved(db, tenant_id, Some(&[sku]), now)?
             .remove(sku)
             .unwrap_or(Quantity::ZERO);
-        if on_hand < reserved {
+        if row.is_rejected_by(reserved) {
             return Ok(Put::BelowReserved(reserved));
         }
-    } else if locked.iter().any(|old| old.read_at > read_at) {
+    } else if locked.iter().any(|stored| row.is_older_than(stored)) {
         return Ok(Put::Changed);
     }
     row.update(db)?;
@@ -230,6 +231,17 @@ impl<'a> NewStock<'a> {
             created_at: now,
             updated_at: now,
         }
+    }
+
+    /// Whether this is a plain quantity that is less than the reserved one. An ERP's figure states a
+    /// fact, and is never rejected.
+    fn is_rejected_by(&self, reserved: Quantity) -> bool {
+        self.read_at.is_none() && Quantity(self.on_hand) < reserved
+    }
+
+    /// Whether this is an ERP's figure that was read before the stored one.
+    fn is_older_than(&self, stored: &Row) -> bool {
+        self.read_at.is_some() && self.read_at < stored.read_at
     }
 
     /// Returns `false` if the SKU exists.

@@ -13,6 +13,9 @@
 //!
 //! Each sale is compared with our order by [`plan`], and each difference becomes a command or an
 //! issue (`perform`). So a repeated poll has no effect, and a failed one resumes where it stopped.
+//!
+//! An ERP that cannot list its changes has no poll. It is asked about each order whose check is due
+//! (`rounds`), and its report goes through the same plan.
 
 use std::collections::HashMap;
 use std::error::Error;
@@ -27,9 +30,9 @@ use crate::connectors::{self, Gateway, Gateways};
 use crate::db::{Db, DbError, Pools, Timestamp};
 use crate::id::TenantId;
 use crate::store::api_key::internal;
-use crate::store::connection::{Connection, poll};
+use crate::store::connection::{self, Connection, poll};
 use crate::store::order;
-use crate::store::order_check::{self, RECENT};
+use crate::store::order_check::{self, RECENT, queue};
 use crate::workers;
 
 pub mod check;
@@ -37,10 +40,13 @@ mod listing;
 mod perform;
 pub mod plan;
 mod reading_list;
+mod rounds;
+mod schedule;
 
 use listing::{Listing, Source};
 use perform::{CLIENT, Finding, Performer, SCOPES, SaleRead};
 use reading_list::{DueSale, OVERLAP, ReadingList, Reason};
+use rounds::{CheckFailure, Pace, Round};
 
 /// How often to check for polls that are due.
 const TICK: Duration = Duration::from_secs(1);
@@ -58,8 +64,9 @@ type StepError = Box<dyn Error + Send + Sync>;
 pub struct ErpPoller {
     pools: Pools,
     service: Arc<Service>,
-    gateways: Gateways,
+    gateways: Arc<Gateways>,
     memories: Mutex<HashMap<TenantId, Memory>>,
+    pace: Pace,
 }
 
 /// What this process remembers of one ERP between polls. It saves requests, and losing it loses no
@@ -104,9 +111,17 @@ impl ErpPoller {
         ErpPoller {
             pools: pools.for_background(),
             service,
-            gateways,
+            gateways: Arc::new(gateways),
             memories: Mutex::default(),
+            pace: Pace::default(),
         }
+    }
+
+    /// Uses the gateways of a relay. The sandbox is in their memory, so only they can report what
+    /// that relay has delivered to it.
+    #[must_use]
+    pub fn with_gateways(self, gateways: Arc<Gateways>) -> ErpPoller {
+        ErpPoller { gateways, ..self }
     }
 
     /// Polls until the future is dropped. A slow ERP holds up no other.
@@ -116,7 +131,7 @@ impl ErpPoller {
             TICK,
             async || self.due().await,
             |erp| erp.tenant_id.to_string(),
-            async |erp: Connection| self.poll(erp).await,
+            async |erp: Connection| self.serve(erp).await,
         )
         .await;
     }
@@ -124,7 +139,7 @@ impl ErpPoller {
     /// Polls each ERP that is due, once.
     pub async fn run_once(&self) -> Result<(), DbError> {
         for erp in self.due().await? {
-            self.poll(erp).await?;
+            self.serve(erp).await?;
         }
         Ok(())
     }
@@ -137,7 +152,70 @@ impl ErpPoller {
             .collect();
 
         let reads = &self.pools.reads;
-        reads.run(move |db| poll::due(db, &polled_kinds)).await
+        reads
+            .run(move |db| {
+                let mut due = connection::rounds::due(db, &polled_kinds)?;
+                due.retain(connectors::reports_on_request);
+
+                due.extend(poll::due(db, &polled_kinds)?);
+                Ok(due)
+            })
+            .await
+    }
+
+    async fn serve(&self, erp: Connection) -> Result<(), DbError> {
+        if connectors::is_polled(&erp) {
+            Box::pin(self.poll(erp)).await
+        } else {
+            Box::pin(self.run_round(erp)).await
+        }
+    }
+
+    /// Claims a round of checks, performs it, and stores its error.
+    async fn run_round(&self, erp: Connection) -> Result<(), DbError> {
+        let writes = &self.pools.writes;
+
+        let claimant = erp.clone();
+        let claim = writes.run(move |db| connection::rounds::begin(db, &claimant));
+        if !claim.await? {
+            return Ok(());
+        }
+
+        let was_failing = erp.poll_error.is_some();
+        let failure = match self.gateways.open(&erp) {
+            Ok(gateway) => {
+                let round = Round {
+                    performer: Performer {
+                        pools: &self.pools,
+                        service: &self.service,
+                        erp: &erp,
+                    },
+                    gateway: &*gateway,
+                    pace: &self.pace,
+                };
+                round.run().await?
+            }
+            Err(failure) => Some(CheckFailure::of(&failure, was_failing)),
+        };
+        if failure.is_none() && !was_failing {
+            return Ok(());
+        }
+
+        let pause = failure.as_ref().and_then(|failure| failure.pause);
+        let error = failure.map(|failure| cannot_compare(failure.detail));
+
+        // An outage is logged when it begins, and not in each round.
+        if let Some(reason) = &error
+            && !was_failing
+        {
+            let tenant = erp.tenant_id.as_str();
+            log::warn!(tenant, reason = reason.as_str(); "a check of an order failed");
+        }
+
+        let pause = pause.unwrap_or_default();
+        writes
+            .run(move |db| connection::rounds::end(db, &erp, error.as_deref(), pause))
+            .await
     }
 
     /// Claims the poll of an ERP, performs it, and stores its cursor and its error.
@@ -197,7 +275,7 @@ impl ErpPoller {
         // The due checks are stored, so a failure of theirs does not hold the cursor back.
         let checked = Box::pin(poll.perform_due_checks()).await;
         memory.advance();
-        checked.map_err(|error| format!("Cannot compare the orders with the ERP: {error}"))
+        checked.map_err(cannot_compare)
     }
 
     /// The memory of an ERP whose stored cursor is at `cursor`.
@@ -323,19 +401,16 @@ impl Poll<'_> {
         self.schedule_first_checks().await?;
 
         let tenant_id = self.erp.tenant_id.clone();
-        let references = self
+        let checks = self
             .pools
             .writes
-            .run(move |db| {
-                let now = db.now()?;
-                order_check::due(db, &tenant_id, now, MAX_CHECKS)
-            })
+            .run(move |db| queue::due(db, &tenant_id, MAX_CHECKS))
             .await?;
 
-        let sales: Vec<DueSale> = references
+        let sales: Vec<DueSale> = checks
             .into_iter()
-            .map(|reference| DueSale {
-                reference,
+            .map(|check| DueSale {
+                reference: check.reference,
                 reason: Reason::Books,
             })
             .collect();
@@ -391,6 +466,10 @@ impl Poll<'_> {
 
         Ok(())
     }
+}
+
+fn cannot_compare(error: impl std::fmt::Display) -> String {
+    format!("Cannot compare the orders with the ERP: {error}")
 }
 
 fn cannot_fetch(error: impl std::fmt::Display) -> String {

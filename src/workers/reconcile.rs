@@ -235,7 +235,10 @@ impl Reconciler {
     fn can_look_up(&self) -> bool {
         match self.gateway.verification(MessageType::OrderCreated) {
             Verification::LookupThenSend | Verification::LookupAndWait => true,
-            Verification::Resend | Verification::Manual => false,
+            Verification::LookupIfListed
+            | Verification::Resend
+            | Verification::ResendState
+            | Verification::Manual => false,
         }
     }
 

@@ -34,6 +34,7 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::{sleep, timeout};
 
 use crate::config::Config;
+use crate::connectors::Gateways;
 use crate::db::{Db, DbError, Pool};
 use crate::outbox::{Leased, Queue, ordering};
 use crate::store::connection::outcome::{self, Failure, Outcome};
@@ -121,6 +122,12 @@ impl Relay {
             is_stopping: AtomicBool::new(false),
             is_aborted: watch::Sender::new(false),
         }
+    }
+
+    /// The gateways through which this relay delivers to ERPs.
+    #[must_use]
+    pub fn gateways(&self) -> Arc<Gateways> {
+        Arc::clone(&self.destinations.gateways)
     }
 
     /// Delivers messages until `stop` resolves, and then waits for the attempts in flight.

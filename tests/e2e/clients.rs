@@ -4,7 +4,7 @@
 
 use std::fs;
 use std::io::Write;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use serde_json::json;
@@ -12,8 +12,8 @@ use tempfile::TempDir;
 
 use support::database::{Database, Dialect};
 use support::lossy_proxy::{LossyProxy, NetworkFault};
-use support::ports::free_port;
 use support::process::{self, Process};
+use support::samples::{self, Sample, SampleReceiver};
 use support::wait::until;
 
 /// Seconds that are enough for every pause between the tries of a test.
@@ -279,34 +279,12 @@ clients! {
     php: &["php", "docs/clients/order_client.php"];
 }
 
-/// `docs/clients/erp_receiver.py`, which ends with the test.
-struct Receiver(Child);
-
-impl Drop for Receiver {
-    fn drop(&mut self) {
-        self.0
-            .kill()
-            .and_then(|()| self.0.wait())
-            .expect("it can be stopped");
-    }
-}
-
 /// The second database does not know that the ERP has the order, like one that was restored from an
 /// old copy.
 #[test]
 fn receiver_deduplicates_an_order_from_two_databases() {
-    let (home, port) = (
-        tempfile::tempdir().expect("a directory"),
-        free_port().to_string(),
-    );
-    let erp = home.path().join("erp.db").display().to_string();
-    let secret = ("ORDERS_SECRET_ACME", "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
-    let mut receiver = Command::new("python3");
-    receiver
-        .args(["docs/clients/erp_receiver.py", &port, &erp])
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .envs([secret]);
-    let _receiver = Receiver(receiver.spawn().expect("make test-clients installs Python"));
+    let receiver = SampleReceiver::start(Sample::Erp);
+    let secret = ("ORDERS_SECRET_ACME", samples::SECRET);
 
     // The service is rotating the secret, and the receiver still has the old one.
     let new = (secret.0, "bmV3bmV3bmV3bmV3bmV3bmV3bmV3bmV3");
@@ -317,7 +295,7 @@ fn receiver_deduplicates_an_order_from_two_databases() {
         ("ORDERS_ERP_ALLOW_PRIVATE", "on"),
         ("ORDERS_RELAY", "on"),
     ];
-    let url = format!("http://127.0.0.1:{port}/orders");
+    let url = format!("http://{}/orders", receiver.address());
     let mut set = vec![
         "erp", "set", "--tenant", "acme", "--kind", "webhook", "--url", &url,
     ];
@@ -350,7 +328,6 @@ fn receiver_deduplicates_an_order_from_two_databases() {
             database.rows("SELECT erp_reference FROM orders") == [json!({"erp_reference": "SO-1"})]
         });
     }
-    let documents =
-        Database::guest(&format!("sqlite://{erp}")).rows("SELECT number, name FROM documents");
-    assert_eq!(documents, [json!({"number": 1, "name": "order web/1"})]);
+    let sales = receiver.database().rows("SELECT id, reference FROM sales");
+    assert_eq!(sales, [json!({"id": 1, "reference": "web/1"})]);
 }

@@ -5,15 +5,20 @@ use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use regex::Regex;
 use serde_json::Value;
 
 use support::database::{Database, Dialect};
 use support::process::Process;
+use support::wait::until;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const README: &str = include_str!("../../README.md");
+
+/// Far longer than a verdict takes, even on a busy machine.
+const VERDICT_WITHIN: Duration = Duration::from_mins(1);
 
 /// A command and the response that is shown after it.
 struct Example {
@@ -48,7 +53,8 @@ impl Normaliser {
     fn normalise(&mut self, text: &str) -> String {
         let ids = Regex::new("(ord|op)_[0-9a-f]{32}").expect("the pattern is valid");
         let text = ids.replace_all(text, |found: &regex::Captures<'_>| {
-            let next = self.0.len();
+            // An example omits some operations, so orders and operations are numbered apart.
+            let next = self.0.keys().filter(|id| id.starts_with(&found[1])).count();
             let number = *self.0.entry(found[0].to_owned()).or_insert(next);
             format!("{}#{number}", &found[1])
         });
@@ -112,6 +118,60 @@ fn is_excerpt(shown: &Value, real: &Value) -> bool {
     }
 }
 
+/// A reader who follows the README's examples.
+struct Session<'a> {
+    service: &'a Process,
+    key: &'a str,
+    shown: Normaliser,
+    real: Normaliser,
+}
+
+impl Session<'_> {
+    /// Runs an example's command, and checks its response. A verdict takes a moment, so a command
+    /// that reads one is repeated until it has the response that is shown.
+    fn follow(&mut self, example: &Example) {
+        let command = self.with_real_order_ids(&example.command);
+        let shown = self.shown.normalise(&example.response);
+        let (shown_head, shown_body) = split_response(&shown);
+
+        until(
+            VERDICT_WITHIN,
+            &format!("{command}\nreturns\n{shown}"),
+            || {
+                let response = self.real.normalise(&run(&command, self.service, self.key));
+                let (head, body) = split_response(&response);
+                let matches = shown_head.iter().all(|line| head.contains(line))
+                    && is_excerpt(&shown_body, &body);
+
+                assert!(
+                    matches || command.contains("/check "),
+                    "{command}\nshows\n{shown}\nbut returns\n{response}"
+                );
+                matches
+            },
+        );
+    }
+
+    /// Replaces the README's order ids with those that the service has returned in their place.
+    fn with_real_order_ids(&self, command: &str) -> String {
+        let mut command = command.to_owned();
+
+        for (shown_id, number) in &self.shown.0 {
+            let real =
+                self.real.0.iter().find(|(real_id, its_number)| {
+                    real_id.starts_with("ord_") && *its_number == number
+                });
+            if let Some((real_id, _)) = real
+                && shown_id.starts_with("ord_")
+            {
+                command = command.replace(shown_id, real_id);
+            }
+        }
+
+        command
+    }
+}
+
 #[test]
 fn readme_commands_return_the_documented_responses() {
     let database = Database::empty(Dialect::Sqlite);
@@ -125,26 +185,27 @@ fn readme_commands_return_the_documented_responses() {
         .find(&log)
         .expect("the first start prints the key of the demo tenant")
         .as_str();
-    let (mut expected, mut actual) = (Normaliser::default(), Normaliser::default());
-    let examples = examples(README);
+
+    let (before_edit, from_edit) = README
+        .split_once("### Edit the order")
+        .expect("the quick start edits an order");
+    let mut session = Session {
+        service: &service,
+        key,
+        shown: Normaliser::default(),
+        real: Normaliser::default(),
+    };
+
+    let first_steps = examples(before_edit);
     assert_eq!(
-        examples.len(),
+        first_steps.len(),
         4,
         "an order, its replay, a conflict and an operation"
     );
-    for example in examples {
-        let response = actual.normalise(&run(&example.command, &service, key));
-        let shown = expected.normalise(&example.response);
-        let (shown_head, shown_body) = split_response(&shown);
-        let (head, body) = split_response(&response);
-        let matches =
-            shown_head.iter().all(|line| head.contains(line)) && is_excerpt(&shown_body, &body);
-        assert!(
-            matches,
-            "{}\nshows\n{shown}\nbut returns\n{response}",
-            example.command
-        );
+    for example in &first_steps {
+        session.follow(example);
     }
+
     let order_id = database.rows("SELECT order_id FROM orders")[0]["order_id"]
         .as_str()
         .expect("a text")
@@ -164,6 +225,16 @@ fn readme_commands_return_the_documented_responses() {
     for (command, prefix) in commands.into_iter().zip(prefixes) {
         let response = run(&command.replace("ord_…", &order_id), &service, key);
         assert!(response.starts_with(&prefix), "{command}\n{response}");
+    }
+
+    let last_steps = examples(from_edit);
+    assert_eq!(
+        last_steps.len(),
+        4,
+        "an edit and its check, and an order that differs and its check"
+    );
+    for example in &last_steps {
+        session.follow(example);
     }
 }
 

@@ -1,17 +1,19 @@
 //! A clerk who does what each issue advises. Only work that the service cannot see is followed by
 //! closing the issue; the others must end by themselves.
 
+pub mod questions;
+
 use model::comparison::{Difference, DifferenceKind};
-use model::ledger::{LedgerEvent, Stop};
+use model::ledger::Stop;
 use order_service::issues::{Issue, IssueCode};
 use order_service::order::differences::{self, Advice};
 
 use crate::erp::books::{Id, Journal, Memo};
 use crate::erp::{ErpSale, Movement, whole};
 use crate::generator::{Link, PRODUCTS, Product, Webhook};
-use crate::in_memory::read;
 use crate::shop::{NAMES, Status};
-use crate::snapshot::{PAYMENT_NAME, name_of_payout};
+use crate::snapshot::PAYMENT_NAME;
+use crate::tax::Tax;
 use crate::world::World;
 
 /// The most issues that the clerk works on.
@@ -25,7 +27,11 @@ pub fn follow_advice(world: &mut World) {
         };
         let issue = issue.clone();
 
-        if let Some((advice, difference)) = advised(world, issue.code) {
+        if issue.code.is_question() {
+            questions::answer(world, &issue);
+        } else if world.unrecorded_chargeback.is_some() && offers_reversal(issue.code) {
+            world.record_chargeback();
+        } else if let Some((advice, difference)) = advised(world, issue.code) {
             let is_mended = world.setup.prefers_shop && mend_shop(world, advice, &difference);
             if !is_mended {
                 mend_erp(world, advice, &difference);
@@ -39,13 +45,25 @@ pub fn follow_advice(world: &mut World) {
     }
 }
 
-/// What is lost, and what is to be entered by hand, comes first. The other figures depend on it.
+/// What is lost, what is asked, and what is to be entered by hand comes first, because the other
+/// figures depend on it. The tax comes last, because it follows the net sale.
 fn rank(code: IssueCode) -> u8 {
     match code {
         IssueCode::ShipmentMissing => 0,
         code if is_by_hand(code) => 1,
-        _ => 2,
+        code if code.is_question() => 2,
+        IssueCode::TaxDiffers => 4,
+        _ => 3,
     }
+}
+
+/// Whether the issue says to record a chargeback, if there has been one.
+fn offers_reversal(code: IssueCode) -> bool {
+    use IssueCode as C;
+    matches!(
+        code,
+        C::GoodsStopped | C::PaymentInDoubt | C::PaidNotRefunded | C::PaymentDiffers
+    )
 }
 
 fn is_by_hand(code: IssueCode) -> bool {
@@ -68,7 +86,8 @@ fn follow_text(world: &mut World, issue: &Issue) {
     match issue.code {
         code if is_by_hand(code) => enter_by_hand(world, issue),
         IssueCode::PaidNotRefunded => refund(world, amount),
-        IssueCode::PaymentDue => record_transfer(world, amount),
+        IssueCode::PaymentDue | IssueCode::PaymentReversed => world.record_transfer(amount),
+        IssueCode::PaymentInDoubt => world.in_shop(Webhook::Once, |shop, _| shop.reopen()),
         IssueCode::GoodsStopped if issue.subject == Stop::OnHold.as_str() => {
             world.in_shop(Webhook::Once, |shop, _| shop.reopen());
         }
@@ -86,7 +105,8 @@ fn follow_text(world: &mut World, issue: &Issue) {
         }
         IssueCode::CancelRejected
         | IssueCode::RefundedButShipped
-        | IssueCode::CancelledAfterShipping => take_sale_back(sale_of(world)),
+        | IssueCode::CancelledAfterShipping => take_sale_back(world),
+        IssueCode::TaxDiffers => correct_tax(world),
         IssueCode::ShipmentMissing => sale_of(world).enter_lost_shipments(),
         IssueCode::InvoiceMissing => {
             let comparison = world.service.comparison.as_ref().unwrap();
@@ -104,11 +124,29 @@ fn follow_text(world: &mut World, issue: &Issue) {
     }
 }
 
-/// Gets the goods back, cancels the sale and reverses its invoices.
-fn take_sale_back(sale: &mut ErpSale) {
+/// Gets the goods back and cancels the sale. Reverses its invoices as far as no refund is going to.
+fn take_sale_back(world: &mut World) {
+    let to_refund = world.shop.cash - world.shop.to_return();
+    let sale = sale_of(world);
+
     sale.returned = PRODUCTS.map(|product| sale.shipped(product));
     sale.cancel_by_staff();
-    sale.credit(sale.net());
+    sale.credit(sale.net() - to_refund.min(sale.net()).max(0));
+}
+
+/// Makes the documents come to the net sale and the tax that the issue states.
+fn correct_tax(world: &mut World) {
+    let comparison = world.service.comparison.clone().unwrap();
+    let in_shop = comparison.taxes.iter().map(|tax| (tax.rate, tax.shop));
+    let tax = Tax::from_rates(&in_shop.collect());
+
+    let sale = sale_of(world);
+    for difference in &comparison.differences {
+        if difference.kind == DifferenceKind::RefundTax {
+            sale.cancel_draft_note(difference.name.as_deref().unwrap());
+        }
+    }
+    sale.correct_tax(whole(comparison.shop_net_sale.unwrap()), tax);
 }
 
 /// The computed advice of an issue, and the difference that it is about.
@@ -183,6 +221,7 @@ fn mend_erp(world: &mut World, advice: Advice, difference: &Difference) {
         | Advice::CancelCredit
         | Advice::RefundOrCancelCredit
         | Advice::CreditedTwice
+        | Advice::CreditShippedGoods
         | Advice::AddCredit => sale.credit(gap),
         Advice::UndoChange => sale.undo_edits_of_books(),
         Advice::InvoiceAgainOrRefund => sale.invoice(),
@@ -192,6 +231,9 @@ fn mend_erp(world: &mut World, advice: Advice, difference: &Difference) {
         }
         Advice::AssignBooking => assign_booking(world),
         Advice::MovePayment => unreachable!("this ERP has one customer"),
+        Advice::ExportAgain | Advice::EnterSale | Advice::ClearDocuments => {
+            unreachable!("this ERP keeps its sale")
+        }
     }
 }
 
@@ -255,26 +297,8 @@ fn refund(world: &mut World, amount: i64) {
     if amount <= world.shop.refundable() {
         world.in_shop(Webhook::Once, |shop, tick| shop.refund(amount, None, tick));
     } else {
-        record_transfer(world, -amount);
+        world.record_transfer(-amount);
     }
-}
-
-/// Collects money by bank transfer, or returns an `amount` below zero, and records that at the desk.
-fn record_transfer(world: &mut World, amount: i64) {
-    let id = format!("desk {}", world.service.version);
-    let body = format!(
-        r#"{{"orderId":"1","amount":"{}","currency":"EUR","method":"transfer"}}"#,
-        amount.abs()
-    );
-    let (name, event) = if amount > 0 {
-        (id.clone(), LedgerEvent::Paid(id, read(&body)))
-    } else {
-        (name_of_payout(&id), LedgerEvent::Refunded(id, read(&body)))
-    };
-
-    world.shop.cash += amount;
-    world.transfers.push(Movement { name, amount });
-    world.service.apply(&event).unwrap();
 }
 
 /// Closes the issue, and makes the sale match the order's page.

@@ -7,9 +7,11 @@ pub mod books;
 mod connector;
 mod staff;
 
+use model::sale::{DocumentOrigin, DocumentStatus};
 use rust_decimal::Decimal;
 
 use crate::generator::{PRODUCTS, Pieces, Product};
+use crate::tax::Tax;
 use books::Books;
 
 const PRICE_OF_ADDED_LINE: i64 = 7;
@@ -42,6 +44,10 @@ struct Credit {
     refund_id: Option<String>,
     revision: Option<String>,
     amount: i64,
+    /// The tax that its lines imply, and that its credit note gets.
+    tax: Tax,
+    /// The tax that the shop states for it, if it is a whole refund.
+    stated_tax: Option<Tax>,
     goods: Pieces,
     /// Those of the goods that had come back, and are not taken off the delivery.
     returns: Pieces,
@@ -52,10 +58,12 @@ struct Credit {
 pub struct Edits {
     pub discount: i64,
     pub has_added_line: bool,
+    /// The products to which they have given the other tax rate.
+    pub has_other_rate: [bool; 2],
     /// Pieces that they have taken off the delivery.
     pub dropped: Pieces,
     /// Those of them that they have taken off the sale, too.
-    pub struck: Pieces,
+    pub removed: Pieces,
     /// The ids of the refunds whose credit notes they have deleted.
     pub deleted_notes: Vec<String>,
 }
@@ -78,6 +86,8 @@ pub struct Past {
     pub is_invoiced_anew: bool,
     /// Whether the service has posted an invoice in place of one that a restore had lost.
     pub is_invoiced_twice: bool,
+    /// Whether the service has posted a document with a wrong total or a wrong tax.
+    pub has_wrong_posting: bool,
     /// Whether the service has booked a payment.
     pub has_booked_payment: bool,
     /// The names of the payments and payouts that staff have booked in place of the service.
@@ -101,12 +111,20 @@ pub fn whole(number: Decimal) -> i64 {
 }
 
 impl ErpSale {
+    /// A sale of this total, without goods and books.
+    pub fn with_price(price: i64) -> ErpSale {
+        ErpSale {
+            price,
+            ..ErpSale::default()
+        }
+    }
+
     /// The total of the sale's lines, with the edits of staff.
     pub fn total(&self) -> i64 {
-        let struck = PRODUCTS.map(|product| self.edits.struck[product] * self.prices[product]);
+        let removed = PRODUCTS.map(|product| self.edits.removed[product] * self.prices[product]);
         let added = i64::from(self.edits.has_added_line) * PRICE_OF_ADDED_LINE;
 
-        self.price + added - struck.iter().sum::<i64>() - self.edits.discount
+        self.price + added - removed.iter().sum::<i64>() - self.edits.discount
     }
 
     /// What the ERP offers to invoice. Below zero if it offers to credit.
@@ -115,6 +133,40 @@ impl ErpSale {
             return 0;
         }
         self.total() - self.books.invoiced_lines()
+    }
+
+    /// The tax of the sale's lines, with the edits of staff.
+    fn tax(&self) -> Tax {
+        let mut by_rate = [self.total(), 0];
+
+        for product in PRODUCTS {
+            let has_reduced_rate = (product == 1) != self.edits.has_other_rate[product];
+            if has_reduced_rate {
+                let pieces = self.ordered[product] - self.edits.removed[product];
+                by_rate[0] -= pieces * self.prices[product];
+                by_rate[1] += pieces * self.prices[product];
+            }
+        }
+
+        Tax::of(by_rate)
+    }
+
+    /// The tax of the lines that the connector has written.
+    fn tax_of_lines_as_sent(&self) -> Tax {
+        let books = self.ordered[1] * self.prices[1];
+        Tax::of([self.price - books, books])
+    }
+
+    /// The tax in what the ERP offers to invoice.
+    fn tax_to_invoice(&self) -> Tax {
+        self.tax() - self.books.tax_of_invoiced_lines()
+    }
+
+    /// Has the ERP make a draft of what it offers to invoice.
+    fn draft_invoice(&mut self) {
+        let amount = (self.to_invoice(), self.tax_to_invoice());
+        self.books
+            .add_document(DocumentOrigin::Sale, DocumentStatus::Draft, amount);
     }
 
     /// Invoices less credit notes, once all are made.

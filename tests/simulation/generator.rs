@@ -8,6 +8,9 @@ use fastrand::Rng;
 /// The most events after the purchase.
 const MAX_EVENTS: usize = 12;
 
+/// More than any order costs.
+pub const EVERYTHING: i64 = 1_000;
+
 /// The index of a product.
 pub type Product = usize;
 pub const PRODUCTS: [Product; 2] = [0, 1];
@@ -56,6 +59,18 @@ pub enum Event {
     RefundPiece(Product),
     /// Refunds as much as the shop allows.
     RefundRest,
+    /// Refunds a piece that the customer has received. The shop reports it like any other piece.
+    RefundBrokenPiece(Product),
+    /// Refunds only the tax at the standard rate, because the buyer has handed in a VAT number.
+    RefundTax,
+    /// Refunds up to this amount without calling the payment gateway.
+    RefundByHand(i64, ManualReturn),
+    /// The bank takes up to this amount of the payment back.
+    Chargeback(i64, Dispute),
+    /// The money of a chargeback comes back, and an operator records it.
+    WinDispute,
+    /// An operator answers the open questions.
+    Answer,
     DeleteRefund,
     Hold,
     Complete,
@@ -90,6 +105,26 @@ impl Event {
     }
 }
 
+/// What becomes of the money of a refund that bypasses the gateway. No snapshot shows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ManualReturn {
+    /// Staff return it in the payment provider's dashboard.
+    Dashboard,
+    Bank,
+    /// Nobody returns it. After a chargeback, such a refund only notes that money in the shop.
+    NotAtAll,
+}
+
+/// How the service can learn of a chargeback.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dispute {
+    /// An operator records the reversal at once.
+    Recorded,
+    /// The shop puts the order on hold. An operator records the reversal when an issue offers
+    /// that, or else before the hold ends.
+    OnHold,
+}
+
 /// How the shop's staff grant a discount.
 #[derive(Clone, Copy, Debug)]
 pub enum Discount {
@@ -107,7 +142,9 @@ pub enum ErpEdit {
     /// Adds a product that the order does not have.
     AddLine,
     /// Takes an unshipped piece off the sale.
-    Strike(Product),
+    RemovePiece(Product),
+    /// Gives a product the other tax rate, before it is invoiced. Its price stays.
+    ChangeTax(Product),
     /// Cancels the open delivery, and leaves the sale as it is.
     DropDelivery,
     /// Ships the open delivery with one piece too many.
@@ -194,8 +231,11 @@ impl Step {
         }
     }
 
-    fn generate(rng: &mut Rng) -> Step {
+    fn generate(rng: &mut Rng, is_allowed: impl Fn(Event) -> bool) -> Step {
         let mut step = Step::plain(event(rng));
+        while !is_allowed(step.event) {
+            step.event = event(rng);
+        }
 
         if rng.bool() {
             step.webhook = pick(rng, &[Webhook::Twice, Webhook::Late, Webhook::Lost]);
@@ -245,6 +285,11 @@ pub struct Sequence {
 
 impl Sequence {
     pub fn generate(seed: u64) -> Sequence {
+        Sequence::generate_with(seed, |_| true)
+    }
+
+    /// A sequence of only those events that a test can play.
+    pub fn generate_with(seed: u64, is_allowed: impl Fn(Event) -> bool) -> Sequence {
         use InvoiceWhen::{Paid, Shipped};
         use Method::{Card, CashOnDelivery, Transfer};
 
@@ -261,7 +306,9 @@ impl Sequence {
         };
 
         let length = rng.usize(1..=MAX_EVENTS);
-        let steps = (0..length).map(|_| Step::generate(rng)).collect();
+        let steps = (0..length)
+            .map(|_| Step::generate(rng, &is_allowed))
+            .collect();
         Sequence { setup, steps }
     }
 
@@ -293,7 +340,7 @@ fn event(rng: &mut Rng) -> Event {
     use Event::{CancelAtDesk, CancelInErp, CancelInShop};
 
     let product = pick(rng, &PRODUCTS);
-    match rng.u8(..44) {
+    match rng.u8(..54) {
         0..=2 => Event::Pay,
         3..=7 => Event::Edit(product, pick(rng, &[-2, -1, -1, 1, 2])),
         8 => Event::ChangePrice(product, pick(rng, &[-3, 2])),
@@ -314,20 +361,37 @@ fn event(rng: &mut Rng) -> Event {
         34..=37 => Event::EditInErp(erp_edit(rng, product)),
         38..=41 => booking_by_staff(rng),
         42 => Event::EnterPaymentAgain(link(rng)),
-        _ => Event::RestoreBackup(rng.usize(1..=4)),
+        43 => Event::RestoreBackup(rng.usize(1..=4)),
+        44 => Event::RefundBrokenPiece(product),
+        45 => Event::RefundTax,
+        46..=48 => refund_by_hand(rng),
+        49..=50 => {
+            let dispute = pick(rng, &[Dispute::Recorded, Dispute::OnHold]);
+            Event::Chargeback(pick(rng, &[10, EVERYTHING]), dispute)
+        }
+        51 => Event::WinDispute,
+        _ => Event::Answer,
     }
 }
 
+fn refund_by_hand(rng: &mut Rng) -> Event {
+    use ManualReturn::{Bank, Dashboard, NotAtAll};
+
+    let at_most = pick(rng, &[3, 10, 10, EVERYTHING]);
+    Event::RefundByHand(at_most, pick(rng, &[Dashboard, Bank, NotAtAll, NotAtAll]))
+}
+
 fn erp_edit(rng: &mut Rng, product: Product) -> ErpEdit {
-    match rng.u8(..8) {
+    match rng.u8(..10) {
         0 => ErpEdit::Discount,
         1 => ErpEdit::AddLine,
-        2 => ErpEdit::Strike(product),
+        2 => ErpEdit::RemovePiece(product),
         3 => ErpEdit::DropDelivery,
         4 => ErpEdit::ShipExtra(product),
         5 => ErpEdit::Credit(pick(rng, &[3, 10])),
         6 => ErpEdit::DeleteCreditNote,
-        _ => ErpEdit::Confirm,
+        7 => ErpEdit::Confirm,
+        _ => ErpEdit::ChangeTax(product),
     }
 }
 

@@ -7,17 +7,18 @@ use std::time::Duration;
 
 use connector::erp::bookkeeping::{Bookkeeping, BookkeepingRequest};
 use connector::erp::{Capabilities, MessageType};
-use connector::shop::{Snapshot, Stage};
+use connector::shop::{ShopRefund, Snapshot, Stage};
 use model::body::Body;
 use model::comparison::{Comparison, RecordedPayment};
 use model::ledger::{
-    CancelledBy, Ledger, LedgerEvent, LedgerRejection, OrderState, StateEvent, StoredLedger,
+    CancelledBy, Ledger, LedgerEvent, LedgerRejection, OrderState, ReversedPayment, StateEvent,
+    StoredLedger,
 };
 use model::time::Timestamp;
 use order_service::id::OrderId;
-use order_service::issues::{Issue, IssueCode, IssueList, IssueState, booked_by_closing};
-use order_service::order::decision;
+use order_service::issues::{Answer, Issue, IssueCode, IssueList, IssueState, booked_by_closing};
 use order_service::order::ledger::count_booked_by_hand;
+use order_service::order::{decision, money_issues, questions};
 use order_service::problem::Code;
 use order_service::store::order::booked_by_hand::ManualBooking;
 use order_service::workers::inbox::plan::{
@@ -45,6 +46,10 @@ pub enum Bug {
     PaysOutTwice,
     /// Only the first refund of an order is paid out.
     MissesPayout,
+    /// The check before posting ignores the tax.
+    PostsWrongTax,
+    /// A refund that has bypassed the gateway is paid out without a question.
+    PaysOutManualRefund,
 }
 
 /// A message to the ERP.
@@ -97,7 +102,10 @@ impl Service {
         };
         let mut bookkeeping = Bookkeeping::default();
         if setup.erp_amends {
-            erp = Capabilities::ALL;
+            erp = Capabilities {
+                reverses_payments: false,
+                ..Capabilities::ALL
+            };
             bookkeeping.invoice = setup.invoice;
             bookkeeping.pay_out_refunds = setup.pays_out;
         }
@@ -180,9 +188,47 @@ impl Service {
             }
             None => {}
         }
+        if decision.needs_hold_message
+            && let Some(kind) = decision::message_of_state(&self.ledger, self.erp)
+        {
+            self.enqueue(kind);
+        }
 
+        money_issues::on_event(&mut self.issues, event, &self.ledger);
         self.review();
         Ok(())
+    }
+
+    /// The shop's payment, if the service has recorded it.
+    pub fn shops_payment(&self) -> Option<ReversedPayment> {
+        let payment = self.payments.iter().find(|one| one.name == PAYMENT_NAME)?;
+
+        Some(ReversedPayment {
+            id: Some(payment.name.clone()),
+            reference: None,
+            amount: payment.amount,
+        })
+    }
+
+    /// Closes a question with this answer.
+    pub fn answer(&mut self, question: &Issue, answer: Answer) {
+        assert!(question.code.answers().contains(&answer), "{answer}");
+        self.mark_as_closed(question);
+
+        if let Some(event) = questions::event_of_answer(question, answer) {
+            self.apply(&event).unwrap();
+            return;
+        }
+        self.version += 1;
+        self.review();
+    }
+
+    fn mark_as_closed(&mut self, issue: &Issue) {
+        for (stored, state) in &mut self.issues.0 {
+            if stored == issue {
+                *state = IssueState::Closed;
+            }
+        }
     }
 
     /// Queues the order in place of its unsent messages, with its payments and refunds behind it.
@@ -286,7 +332,7 @@ impl Service {
                     assert!(facts.results.commands.len() < 100, "the plan does not end");
                 }
                 Some(InboxAction::FetchRefunds) => {
-                    facts.results.refunds = Some(Ok(shop.fetch_refunds()));
+                    facts.results.refunds = Some(Ok(self.fetch_refunds(shop)));
                 }
                 Some(InboxAction::Refetch) => facts.results.refetch = Some(Ok(())),
                 Some(other) => panic!("an imported order needs no {other:?}"),
@@ -303,6 +349,16 @@ impl Service {
         if facts.results.refetch.is_some() {
             self.process(shop.snapshot(), EventKind::Fetched, shop);
         }
+    }
+
+    fn fetch_refunds(&self, shop: &Shop) -> Vec<ShopRefund> {
+        let mut refunds = shop.fetch_refunds();
+        if self.bug == Some(Bug::PaysOutManualRefund) {
+            for refund in &mut refunds {
+                refund.returned_via = None;
+            }
+        }
+        refunds
     }
 
     fn store_issues(&mut self, raised: Vec<InboxAction>) {
@@ -385,11 +441,7 @@ impl Service {
 
     /// Closes an issue, as an operator does with *Done*.
     pub fn close(&mut self, issue: &Issue) {
-        for (stored, state) in &mut self.issues.0 {
-            if stored == issue {
-                *state = IssueState::Closed;
-            }
-        }
+        self.mark_as_closed(issue);
 
         if let Some(booking) = booked_by_closing(issue) {
             count_booked_by_hand(&mut self.ledger, std::slice::from_ref(&booking));

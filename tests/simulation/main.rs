@@ -3,7 +3,10 @@
 //! A seed gives a sequence of events in a shop, in an ERP and at the desk. Between the two systems
 //! run the service's own planners and decisions, including those about invoices and payouts. At the
 //! end an oracle, which reads only the shop and the ERP, checks three properties: no silence, no
-//! false alarm, and advice that works. It also checks that the service has booked nothing twice.
+//! false alarm, and advice that works. It also checks that the service has booked nothing twice,
+//! and has posted nothing wrong.
+//!
+//! [`public_api`] plays such sequences through the real binary instead.
 //!
 //! `SEQUENCES` sets how many are played, and `SEED` the first seed.
 
@@ -15,10 +18,14 @@ mod oracle;
 mod regressions;
 mod shop;
 mod snapshot;
+mod tax;
 mod world;
 
+use std::collections::BTreeMap;
+use std::mem::discriminant;
 use std::num::NonZero;
 use std::ops::Range;
+use std::panic::catch_unwind;
 use std::thread;
 
 use generator::{Event, Sequence, Step};
@@ -56,26 +63,61 @@ fn judge(world: &mut World) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Simplifies a failing sequence for as long as it keeps failing.
-fn shrink(mut sequence: Sequence, bug: Option<Bug>) -> Sequence {
+/// How a sequence fails, if it does.
+fn violation_of(sequence: &Sequence, bug: Option<Bug>) -> Option<Violation> {
+    catch_unwind(|| play(sequence, bug).1.err()).unwrap_or(Some(Violation::Panic))
+}
+
+/// Simplifies a sequence for as long as it keeps failing in the same way.
+fn shrink(mut sequence: Sequence, violation: Violation, bug: Option<Bug>) -> Sequence {
     while let Some(simpler) = sequence
         .simplifications()
         .into_iter()
-        .find(|other| play(other, bug).1.is_err())
+        .find(|other| violation_of(other, bug) == Some(violation))
     {
         sequence = simpler;
     }
     sequence
 }
 
-/// The first few seeds that fail, each with its shortest sequence.
-fn failures(seeds: Range<u64>, bug: Option<Bug>) -> Vec<(u64, Sequence)> {
-    let sequences = seeds.map(|seed| (seed, Sequence::generate(seed)));
-    let failing = sequences.filter(|(_, sequence)| play(sequence, bug).1.is_err());
-    failing
-        .take(5)
-        .map(|(seed, sequence)| (seed, shrink(sequence, bug)))
-        .collect()
+/// A seed whose sequence fails, and how.
+type Failure = (u64, Violation);
+
+fn failures(seeds: Range<u64>, bug: Option<Bug>) -> impl Iterator<Item = Failure> {
+    seeds.filter_map(move |seed| Some((seed, violation_of(&Sequence::generate(seed), bug)?)))
+}
+
+/// Prints one shrunk sequence for each kind of failure. Two failures are of one kind if they have
+/// the same violation, and their shrunk sequences have the same kinds of events.
+fn print_examples(failures: &[Failure]) {
+    /// Shrinking takes a hundred plays, so further failures with the same violation are only counted.
+    const MAX_SHRUNK: usize = 12;
+
+    let mut by_violation = BTreeMap::<String, Vec<Failure>>::new();
+    for failure in failures {
+        let name = format!("{:?}", failure.1);
+        by_violation.entry(name).or_default().push(*failure);
+    }
+
+    for (name, alike) in by_violation {
+        println!("==== {name}: {} sequences", alike.len());
+
+        let mut printed = Vec::new();
+        for (seed, violation) in alike.into_iter().take(MAX_SHRUNK) {
+            let sequence = shrink(Sequence::generate(seed), violation, None);
+            let steps = sequence.steps.iter();
+            let kinds: Vec<_> = steps.map(|step| discriminant(&step.event)).collect();
+            if printed.contains(&kinds) {
+                continue;
+            }
+
+            printed.push(kinds);
+            print!("SEED={seed} SEQUENCES=1: {name}\n{sequence}");
+            if violation != Violation::Panic {
+                println!("{}", play(&sequence, None).0);
+            }
+        }
+    }
 }
 
 #[expect(clippy::disallowed_methods, reason = "the options of `make simulate`")]
@@ -89,23 +131,20 @@ fn shop_and_erp_agree_or_an_issue_says_what_to_do() {
     let end = first + option("SEQUENCES", 1_000);
     let threads = thread::available_parallelism().map_or(1, NonZero::get) as u64;
     let share = (end - first).div_ceil(threads);
-    let found: Vec<_> = thread::scope(|scope| {
+
+    let found: Vec<Failure> = thread::scope(|scope| {
         let starts = (0..threads).map(|number| first + number * share);
         let running: Vec<_> = starts
-            .map(|start| scope.spawn(move || failures(start..end.min(start + share), None)))
+            .map(|start| start..end.min(start + share))
+            .map(|seeds| scope.spawn(|| failures(seeds, None).collect::<Vec<_>>()))
             .collect();
         running
             .into_iter()
             .flat_map(|thread| thread.join().unwrap())
             .collect()
     });
-    for (seed, sequence) in &found {
-        let (world, verdict) = play(sequence, None);
-        println!(
-            "SEED={seed} SEQUENCES=1: {:?}\n{sequence}{world}",
-            verdict.unwrap_err()
-        );
-    }
+
+    print_examples(&found);
     assert!(found.is_empty(), "see the sequences above");
     println!(
         "{} sequences from seed {first} keep all three properties",
@@ -113,34 +152,40 @@ fn shop_and_erp_agree_or_an_issue_says_what_to_do() {
     );
 }
 
-/// Plants a bug, and returns how the shortest of the first sequences that find it fails.
-fn violation_with(bug: Bug) -> Violation {
-    let found = failures(0..20_000, Some(bug));
-    let (seed, shortest) = found
-        .iter()
-        .min_by_key(|(_, sequence)| sequence.steps.len())
+/// Plants a bug. The oracle must find a violation that `is_expected`, and shrink it to three events.
+fn assert_found(bug: Bug, is_expected: impl Fn(Violation) -> bool) {
+    let found = failures(0..20_000, Some(bug)).filter(|(_, violation)| is_expected(*violation));
+    let (seed, violation, shortest) = found
+        .map(|(seed, violation)| {
+            let shortest = shrink(Sequence::generate(seed), violation, Some(bug));
+            (seed, violation, shortest)
+        })
+        .find(|(_, _, shortest)| shortest.steps.len() <= 3)
         .expect("it is found");
-    let violation = play(shortest, Some(bug)).1.unwrap_err();
     println!("{bug:?} is found with seed {seed}, as {violation:?}:\n{shortest}");
 
-    assert!(shortest.steps.len() <= 3, "{bug:?}");
-    assert_eq!(play(shortest, None).1, Ok(()), "without {bug:?}");
-    violation
+    assert_eq!(violation_of(&shortest, None), None, "without {bug:?}");
 }
 
 #[test]
 fn planted_bugs_are_found_and_shrunk() {
-    violation_with(Bug::CreditsRepayments);
-    violation_with(Bug::CancelsWhenMarkedRefunded);
-    violation_with(Bug::KeepsMoneyOfCancelledOrder);
+    for bug in [
+        Bug::CreditsRepayments,
+        Bug::CancelsWhenMarkedRefunded,
+        Bug::KeepsMoneyOfCancelledOrder,
+    ] {
+        assert_found(bug, |violation| violation != Violation::Panic);
+    }
 }
 
 #[test]
-fn a_planted_double_payout_is_found() {
-    assert_eq!(violation_with(Bug::PaysOutTwice), Violation::PaidOutTwice);
-}
-
-#[test]
-fn a_planted_missing_payout_is_found() {
-    assert_eq!(violation_with(Bug::MissesPayout), Violation::MoneyNotBooked);
+fn planted_wrong_bookings_are_found_although_an_issue_may_report_them() {
+    for (bug, expected) in [
+        (Bug::PaysOutTwice, Violation::PaidOutTwice),
+        (Bug::MissesPayout, Violation::MoneyNotBooked),
+        (Bug::PostsWrongTax, Violation::PostedWrongDocument),
+        (Bug::PaysOutManualRefund, Violation::PaidOutUnmovedMoney),
+    ] {
+        assert_found(bug, |violation| violation == expected);
+    }
 }

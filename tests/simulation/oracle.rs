@@ -3,8 +3,11 @@
 //! The oracle knows nothing of credits and repayments: only the money in the bank, the books, and
 //! the goods. Of the service it reads only the codes of the open issues.
 
-mod goods;
+pub mod goods;
 mod money;
+mod tax;
+
+use std::borrow::Cow;
 
 use order_service::issues::IssueCode;
 
@@ -19,6 +22,12 @@ pub enum Difference {
     NetSale,
     /// Staff, or a restore, have made the books differ from the sale as it was sent.
     EditedBooks,
+    /// The documents have another tax at some rate than what the customer pays includes.
+    Tax,
+    /// The bank has taken money back, and the service counts it as paid.
+    UnrecordedChargeback,
+    /// The customer has not got the money of a refund.
+    UnreturnedRefund,
     /// The ERP's payments and payouts are not the money in the bank.
     NetPaid,
     /// The order is cancelled on one side only.
@@ -29,7 +38,7 @@ pub enum Difference {
     TooFewGoods,
     /// Goods leave that are not ordered, or are refunded.
     TooManyGoods,
-    /// Goods leave although the order has to wait, or is refunded in full.
+    /// Goods leave although the order has to wait, or is fully refunded.
     GoodsTooEarly,
     /// The ERP has lost a shipment, and may send its goods again.
     LostShipment,
@@ -51,12 +60,18 @@ pub enum Violation {
     IssueStays(IssueCode),
     /// The service has paid out money that was booked already, or that has never left.
     PaidOutTwice,
+    /// The service has paid out a refund whose money did not leave the payment provider.
+    PaidOutUnmovedMoney,
+    /// The service has posted a document with a wrong total or a wrong tax.
+    PostedWrongDocument,
     /// A payment or a payout is missing or wrong, although only the service has booked money.
     MoneyNotBooked,
     /// The service has sent a second invoice in place of a lost one.
     InvoicedTwice,
     /// The service is to match, and has left open items that cancel each other out.
     NotMatched,
+    /// The service or the simulation has panicked.
+    Panic,
 }
 
 impl Difference {
@@ -68,9 +83,10 @@ impl Difference {
         let concerns: &[Difference] = match code {
             // The comparison's issues. A line that is missing or surplus changes the net sale too.
             C::NetSaleDiffers => &[D::NetSale, D::EditedBooks],
+            C::TaxDiffers => &[D::Tax, D::NetSale, D::EditedBooks, D::NotInvoiced],
             C::ShortDelivery => &[D::TooFewGoods, D::Content, D::NetSale, D::EditedBooks],
             C::ExcessDelivery => &[D::TooManyGoods, D::Content, D::NetSale, D::EditedBooks],
-            C::DeliveryDiffers | C::GoodsStopped => &[D::GoodsTooEarly, D::TooFewGoods],
+            C::DeliveryDiffers => &[D::GoodsTooEarly, D::TooFewGoods],
             C::PaymentDiffers | C::PayoutStopped => &[D::NetPaid],
             C::ShipmentMissing => &[D::LostShipment, D::TooFewGoods, D::TooManyGoods, D::Content],
             C::InvoiceMissing => &[D::LostInvoice],
@@ -78,7 +94,27 @@ impl Difference {
 
             // The ledger's issues. The goods of an underpaid order wait.
             C::PaidNotRefunded => &[D::NetSale],
-            C::PaymentDue => &[D::NetSale, D::TooFewGoods, D::GoodsTooEarly],
+            // Whoever collects money learns of a chargeback, and the hold's issue follows anyway.
+            C::PaymentDue | C::PaymentReversed => &[
+                D::NetSale,
+                D::TooFewGoods,
+                D::GoodsTooEarly,
+                D::UnrecordedChargeback,
+            ],
+            C::GoodsStopped => &[D::GoodsTooEarly, D::TooFewGoods, D::UnrecordedChargeback],
+            C::PaymentInDoubt => &[D::UnrecordedChargeback],
+
+            // The questions. A refund that may be a reversal leaves open what the customer owes.
+            C::RefundReturnUnknown => &[D::UnreturnedRefund, D::NetPaid],
+            C::RefundNotReturned => &[D::UnreturnedRefund],
+            C::RefundMayBeReversal => &[
+                D::UnreturnedRefund,
+                D::NetPaid,
+                D::NetSale,
+                D::TooFewGoods,
+                D::GoodsTooEarly,
+            ],
+            C::RefundedGoodsUnclear => &[D::TooFewGoods, D::NotInvoiced],
 
             // An ERP may credit a return by itself, so its books are judged only after the return.
             C::GoodsReturned => &[D::TooFewGoods, D::EditedBooks],
@@ -91,6 +127,8 @@ impl Difference {
             | C::ReopenWaiting => &[
                 D::Status,
                 D::NetSale,
+                D::Tax,
+                D::UnrecordedChargeback,
                 D::EditedBooks,
                 D::Content,
                 D::TooFewGoods,
@@ -101,13 +139,20 @@ impl Difference {
 
             // Something has not reached the ERP.
             C::ChangeRejected => &[
+                D::Tax,
                 D::Content,
                 D::NetSale,
                 D::TooFewGoods,
                 D::TooManyGoods,
                 D::GoodsTooEarly,
             ],
-            C::RefundDeleted => &[D::NetSale, D::NetPaid, D::TooFewGoods, D::TooManyGoods],
+            C::RefundDeleted => &[
+                D::NetSale,
+                D::Tax,
+                D::NetPaid,
+                D::TooFewGoods,
+                D::TooManyGoods,
+            ],
             // A full refund would have stopped the goods.
             C::RefundNotSent => &[D::NetSale, D::NetPaid, D::TooManyGoods, D::GoodsTooEarly],
             C::PaymentMismatch => &[D::NetSale, D::NetPaid, D::TooFewGoods],
@@ -120,17 +165,25 @@ impl Difference {
 
 /// All that differs between the shop and the ERP.
 fn differences(world: &World) -> Vec<Difference> {
-    let shop = &world.shop;
+    let shop = &*without_unrecorded_chargeback(world);
     let mut found = match &world.sale {
         Some(sale) if !sale.is_cancelled => differences_from_active_sale(shop, sale),
         sale => differences_from_no_sale(shop, sale.as_ref()),
     };
+    found.extend(those_that_apply([
+        (
+            world.unrecorded_chargeback.is_some(),
+            Difference::UnrecordedChargeback,
+        ),
+        (shop.to_return() > 0, Difference::UnreturnedRefund),
+    ]));
 
     if let Some(sale) = &world.sale
         && world.setup.erp_amends
     {
         found.extend(those_that_apply([
             (money::differs(world, sale), Difference::NetPaid),
+            (tax::differs(shop, sale), Difference::Tax),
             (
                 goods::is_shipment_lost(shop, sale),
                 Difference::LostShipment,
@@ -147,14 +200,26 @@ fn differences(world: &World) -> Vec<Difference> {
     found
 }
 
+/// The shop as if an unrecorded chargeback had not happened. That chargeback is a difference of its
+/// own, so what follows from it need not be reported a second time.
+fn without_unrecorded_chargeback(world: &World) -> Cow<'_, Shop> {
+    let mut shop = Cow::Borrowed(&world.shop);
+    if world.unrecorded_chargeback.is_some() {
+        let shop = shop.to_mut();
+        shop.cash += std::mem::take(&mut shop.charged_back);
+    }
+    shop
+}
+
 /// The differences from an ERP that has cancelled the sale, or has never had it.
 fn differences_from_no_sale(shop: &Shop, sale: Option<&ErpSale>) -> Vec<Difference> {
     let is_invoiced = sale.is_some_and(|sale| sale.net() != 0);
     let expects_goods = shop.is_active() && price_paid(shop) > 0;
     let keeps_unrefunded_goods = sale.is_some_and(goods::has_any) && shop.refunds.is_empty();
+    let keeps_money = shop.cash != shop.to_return();
 
     those_that_apply([
-        (shop.cash != 0 || is_invoiced, Difference::NetSale),
+        (keeps_money || is_invoiced, Difference::NetSale),
         (expects_goods, Difference::Status),
         (keeps_unrefunded_goods, Difference::TooManyGoods),
     ])
@@ -171,7 +236,7 @@ fn differences_from_active_sale(shop: &Shop, sale: &ErpSale) -> Vec<Difference> 
         (sale.net() != sale.net_as_sent(), Difference::EditedBooks),
     ]);
 
-    // The order is refunded in full, and the customer may keep what has left.
+    // The order is fully refunded, and the customer may keep what has left.
     if price_paid(shop) <= 0 {
         found.extend(is_leaving.then_some(Difference::GoodsTooEarly));
         return found;
@@ -198,10 +263,10 @@ fn those_that_apply<const N: usize>(checks: [(bool, Difference); N]) -> Vec<Diff
         .collect()
 }
 
-/// What the customer has paid and not got back, or is going to pay.
-fn price_paid(shop: &Shop) -> i64 {
+/// What the customer has paid and is not to get back, or is going to pay.
+pub fn price_paid(shop: &Shop) -> i64 {
     if shop.paid_at.is_some() {
-        shop.cash
+        shop.cash - shop.to_return()
     } else {
         shop.rest()
     }
@@ -229,6 +294,12 @@ fn check_bookings(world: &World) -> Result<(), Violation> {
     if sale.past.is_invoiced_twice {
         return Err(Violation::InvoicedTwice);
     }
+    if sale.past.has_wrong_posting {
+        return Err(Violation::PostedWrongDocument);
+    }
+    if money::is_unmoved_money_paid_out(world, sale) {
+        return Err(Violation::PaidOutUnmovedMoney);
+    }
     if money::is_paid_out_twice(world, sale) {
         return Err(Violation::PaidOutTwice);
     }
@@ -246,12 +317,13 @@ fn is_false_alarm(
     open: &[IssueCode],
 ) -> bool {
     /// The issues that claim a difference in the net sale or in goods.
-    const ABOUT_THE_BALANCE: [IssueCode; 7] = [
+    const ABOUT_THE_BALANCE: [IssueCode; 8] = [
         IssueCode::DeliveryDiffers,
         IssueCode::ExcessDelivery,
         IssueCode::NetSaleDiffers,
         IssueCode::PaidNotRefunded,
         IssueCode::PaymentDue,
+        IssueCode::PaymentReversed,
         IssueCode::GoodsReturned,
         IssueCode::ShortDelivery,
     ];
@@ -260,10 +332,23 @@ fn is_false_alarm(
         return found.is_empty() && ABOUT_THE_BALANCE.contains(&code);
     };
 
-    let shop = &world.shop;
+    let shop = &*without_unrecorded_chargeback(world);
 
     match code {
-        IssueCode::PaymentDiffers => money::is_right(world, sale),
+        IssueCode::TaxDiffers => tax::is_right(shop, sale),
+        IssueCode::PaymentInDoubt => {
+            // The inbox also holds an order that the shop wrongly calls refunded.
+            let has_wrong_status = shop.status == Status::Refunded && shop.rest() > 0;
+            shop.status != Status::OnHold && !has_wrong_status
+        }
+        IssueCode::RefundNotReturned => shop.unreturned() == 0,
+        IssueCode::RefundReturnUnknown | IssueCode::RefundMayBeReversal => {
+            shop.refunds.iter().all(|refund| refund.by_hand.is_none())
+        }
+        IssueCode::RefundedGoodsUnclear => !goods::is_shipped_line_refunded(shop, sale),
+        IssueCode::PaymentDiffers => {
+            world.unrecorded_chargeback.is_none() && money::is_right(world, sale)
+        }
         IssueCode::PayoutStopped => {
             !found.contains(&Difference::NetPaid) && !money::has_unassigned_payout(sale)
         }
@@ -281,7 +366,11 @@ fn is_false_alarm(
         }
 
         // Staff who are asked for something else have not finished, so the figures may be in flux.
-        _ => found.is_empty() && open.iter().all(|code| ABOUT_THE_BALANCE.contains(code)),
+        // A question asks for no such work.
+        _ => {
+            let mut tasks = open.iter().filter(|code| !code.is_question());
+            found.is_empty() && tasks.all(|code| ABOUT_THE_BALANCE.contains(code))
+        }
     }
 }
 

@@ -2,8 +2,11 @@
 
 use connector::erp::bookkeeping::InvoiceWhen;
 
-use crate::generator::{Discount, Event, Method, Sequence, Setup, Step, Webhook};
+use crate::generator::{
+    Discount, Dispute, Event, ManualReturn, Method, Sequence, Setup, Step, Webhook,
+};
 use crate::play;
+use crate::world::World;
 use Event::{
     CancelAtDesk, CancelInErp, ChangeAddress, DeleteRefund, Edit, Pay, RefundPiece, RefundRest,
     Reopen, ShipAll,
@@ -119,4 +122,84 @@ fn a_raised_order_that_is_paid_during_its_cancellation_and_raised_again_is_under
         Step::plain(Edit(0, 1)),
     ];
     assert_properties_hold(BY_TRANSFER, &steps);
+}
+
+/// Plays the events without any disturbance, and returns the world after the clerk's work.
+fn world_after(setup: Setup, events: &[Event]) -> World {
+    let sequence = Sequence {
+        setup,
+        steps: events.iter().copied().map(Step::plain).collect(),
+    };
+    let (world, verdict) = play(&sequence, None);
+    assert_eq!(verdict, Ok(()), "\n{sequence}{world}");
+    world
+}
+
+#[test]
+fn the_third_mug_ships_only_if_the_refund_was_for_a_broken_one() {
+    for erp_amends in [true, false] {
+        let setup = Setup {
+            ordered: [3, 0],
+            erp_amends,
+            invoice: Some(InvoiceWhen::Shipped),
+            ..BY_CARD
+        };
+
+        for (refund, open) in [(Event::RefundBrokenPiece(0), 1), (RefundPiece(0), 0)] {
+            let world = world_after(setup, &[Event::ShipPiece(0), Event::ShipPiece(0), refund]);
+            assert_eq!(world.sale.unwrap().ready(), [open, 0], "{refund:?}");
+        }
+    }
+}
+
+#[test]
+fn only_the_rest_of_a_refund_goes_back_after_a_chargeback_of_a_part() {
+    let events = [
+        Event::RefundByHand(30, ManualReturn::NotAtAll),
+        Event::Chargeback(10, Dispute::Recorded),
+    ];
+    let world = world_after(BY_CARD, &events);
+
+    // The customer has paid 80, and no further payment has made up for a refund that was too high.
+    assert_eq!((world.shop.cash, world.transfers.len()), (50, 1));
+}
+
+#[test]
+fn a_refund_after_a_chargeback_that_may_be_counted_twice_moves_money() {
+    let events = [
+        Event::RefundByHand(30, ManualReturn::NotAtAll),
+        Event::Chargeback(10, Dispute::Recorded),
+        RefundRest,
+    ];
+    let world = world_after(BY_CARD, &events);
+    assert_eq!(world.shop.cash, 0);
+}
+
+#[test]
+fn a_shipped_order_that_is_still_called_refunded_after_a_deleted_refund_may_be_asked_about() {
+    let events = [
+        Event::RefundAmount(3),
+        ShipAll,
+        Event::RefundByHand(1000, ManualReturn::Dashboard),
+        DeleteRefund,
+    ];
+    let setup = Setup {
+        ordered: [2, 0],
+        ..BY_CARD
+    };
+    assert_properties_hold(setup, &events.map(Step::plain));
+}
+
+#[test]
+fn a_raised_order_with_a_chargeback_and_an_unreturned_refund_ends_paid_for_its_net_sale() {
+    let events = [
+        Edit(1, 2),
+        Event::Chargeback(10, Dispute::Recorded),
+        Event::RefundByHand(1000, ManualReturn::NotAtAll),
+    ];
+    let setup = Setup {
+        ordered: [2, 2],
+        ..BY_CARD
+    };
+    assert_properties_hold(setup, &events.map(Step::plain));
 }

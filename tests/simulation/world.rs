@@ -3,19 +3,23 @@
 use std::fmt;
 
 use connector::shop::Snapshot;
-use model::ledger::CancelledBy;
+use model::ledger::{CancelledBy, LedgerEvent};
 
-use crate::erp::{ErpSale, Movement};
-use crate::generator::{BookingFault, Event, Setup, Step, Webhook};
-use crate::in_memory::{Bug, Service};
+use crate::clerk::questions;
+use crate::erp::{ErpSale, Movement, whole};
+use crate::generator::{BookingFault, Dispute, Event, Setup, Step, Webhook};
+use crate::in_memory::{Bug, Service, read};
 use crate::shop::{Shop, Status};
 use crate::snapshot::{PAYMENT_NAME, name_of_payout, time};
 
 pub struct World {
     pub setup: Setup,
     pub shop: Shop,
-    /// Money that has moved by bank transfer, apart from the shop's payment and refunds.
+    /// Money that has moved apart from the shop's payment and refunds: by bank transfer, or by a
+    /// chargeback.
     pub transfers: Vec<Movement>,
+    /// The chargeback of which only the shop's hold tells, so far.
+    pub unrecorded_chargeback: Option<Movement>,
     pub service: Service,
     /// `None` until the order is exported.
     pub sale: Option<ErpSale>,
@@ -36,6 +40,7 @@ impl World {
             service: Service::new(&shop, setup, bug),
             shop,
             transfers: Vec::new(),
+            unrecorded_chargeback: None,
             sale: None,
             backups: Vec::new(),
             tick: 0,
@@ -62,11 +67,104 @@ impl World {
         }
 
         self.in_shop(step.webhook, |shop, tick| shop.play(event, tick));
-        if matches!(event, Event::CancelAtDesk) {
-            // The desk rejects the cancellation of an order that is cancelled already.
-            let _ = self.service.cancel(CancelledBy::Operator);
+        match event {
+            Event::CancelAtDesk => {
+                // The desk rejects the cancellation of an order that is cancelled already.
+                let _ = self.service.cancel(CancelledBy::Operator);
+            }
+            Event::Chargeback(at_most, dispute) => self.charge_back(at_most, dispute, step.webhook),
+            Event::WinDispute => self.win_dispute(),
+            Event::Answer => {
+                self.poll_shop();
+                questions::answer_all(self);
+            }
+            _ => {}
         }
         self.in_erp(event);
+    }
+
+    /// Lets the bank take money of the shop's payment back. One dispute is open at a time.
+    fn charge_back(&mut self, at_most: i64, dispute: Dispute, webhook: Webhook) {
+        // A chargeback comes days after its payment.
+        self.poll_shop();
+        let Some(payment) = self.service.shops_payment() else {
+            return;
+        };
+        let reversible = whole(self.service.ledger.reversible(&payment));
+        let amount = at_most.min(self.shop.cash).min(reversible);
+        if amount <= 0 || self.shop.charged_back > 0 {
+            return;
+        }
+
+        let chargeback = Movement {
+            name: format!("reversal {}", self.tick),
+            amount: -amount,
+        };
+        self.shop.cash -= amount;
+        self.shop.charged_back = amount;
+        self.transfers.push(chargeback.clone());
+        self.unrecorded_chargeback = Some(chargeback);
+
+        if dispute == Dispute::OnHold && self.shop.is_active() && self.shop.rest() > 0 {
+            self.in_shop(webhook, |shop, _| shop.status = Status::OnHold);
+        } else {
+            self.record_chargeback();
+        }
+    }
+
+    /// Records the reversal at the desk, if there is one to record.
+    pub fn record_chargeback(&mut self) {
+        let Some(chargeback) = self.unrecorded_chargeback.take() else {
+            return;
+        };
+
+        let reference = chargeback.name.trim_start_matches("reversal ");
+        let amount = -chargeback.amount;
+        let reversal = read(&format!(
+            r#"{{"reference":"{reference}","amount":{amount}}}"#
+        ));
+        let payment = self.service.shops_payment().unwrap();
+        let event = LedgerEvent::PaymentReversed(payment, reversal);
+        self.service.apply(&event).unwrap();
+    }
+
+    /// Brings the money of the chargeback back, as a further payment.
+    fn win_dispute(&mut self) {
+        let amount = self.shop.charged_back;
+        if amount == 0 {
+            return;
+        }
+        self.poll_shop();
+        self.record_chargeback();
+
+        // The desk takes no payment beyond what is unpaid, so a business that has since reduced the
+        // order has to keep that money out of it.
+        if self.service.ledger.balance().payable() >= Some(amount.into()) {
+            self.shop.charged_back = 0;
+            self.record_transfer(amount);
+            if self.shop.status == Status::OnHold {
+                self.in_shop(Webhook::Once, |shop, _| shop.reopen());
+            }
+        }
+    }
+
+    /// Collects money by bank transfer, or returns an `amount` below zero, and records that at the
+    /// desk.
+    pub fn record_transfer(&mut self, amount: i64) {
+        let id = format!("desk {}", self.service.version);
+        let body = format!(
+            r#"{{"orderId":"1","amount":"{}","currency":"EUR","method":"transfer"}}"#,
+            amount.abs()
+        );
+        let (name, event) = if amount > 0 {
+            (id.clone(), LedgerEvent::Paid(id, read(&body)))
+        } else {
+            (name_of_payout(&id), LedgerEvent::Refunded(id, read(&body)))
+        };
+
+        self.shop.cash += amount;
+        self.transfers.push(Movement { name, amount });
+        self.service.apply(&event).unwrap();
     }
 
     /// Does nothing if the event happens elsewhere.
@@ -119,6 +217,12 @@ impl World {
         movements
     }
 
+    /// Whether all of the sale's money is as the service has booked it, for refunds that still exist.
+    pub fn has_only_service_booked(&self, sale: &ErpSale) -> bool {
+        let past = &sale.past;
+        !past.have_staff_booked_money && !past.was_restored && self.shop.deleted_payouts == 0
+    }
+
     /// Changes the shop's order, which sends a webhook.
     pub fn in_shop(&mut self, webhook: Webhook, change: impl FnOnce(&mut Shop, i64)) {
         self.tick += 1;
@@ -130,6 +234,11 @@ impl World {
             return;
         }
         self.shop.modified_at = self.tick;
+
+        // Whoever ends the hold of a dispute, or the whole sale, knows of its chargeback.
+        if self.shop.status != Status::OnHold || self.shop.rest() <= 0 {
+            self.record_chargeback();
+        }
 
         let overtaken = std::mem::take(&mut self.late);
         let mut arriving = Vec::new();
@@ -216,6 +325,10 @@ impl World {
     pub fn catch_up(&mut self) {
         self.poll_shop();
         self.run_workers(BookingFault::None);
+
+        if questions::report_unasked_refunds(self) {
+            self.run_workers(BookingFault::None);
+        }
 
         // An order that differs is checked again, although nothing has changed.
         if let Some(sale) = &self.sale

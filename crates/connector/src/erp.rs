@@ -18,7 +18,7 @@ use crate::{Access, Failure, Receipt, Settings};
 pub mod bookkeeping;
 pub mod changes;
 pub mod comparison;
-pub mod line_taxes;
+pub mod desired;
 mod listing;
 pub mod mapping;
 pub mod message;
@@ -27,6 +27,7 @@ pub mod options;
 pub mod payment;
 pub mod price;
 pub mod refund;
+mod report;
 pub mod sale_options;
 pub mod sandbox;
 mod signature;
@@ -37,9 +38,11 @@ pub mod value;
 pub mod webhook;
 
 pub use changes::{ChangeQuery, Changes};
+pub use desired::DesiredState;
 pub use listing::{Listed, Listing};
 use mapping::{Candidate, Source};
 pub use message::{Content, Notice, RefundNotice};
+pub use report::{Report, ReportRequest};
 pub use sale_options::Target;
 
 /// One kind of ERP: declares its `erp set` options and opens gateways. A driver lives as long as
@@ -53,15 +56,17 @@ pub trait Driver: Send + Sync {
         true
     }
 
-    /// Whether the gateway implements [`Gateway::changes`] and [`Gateway::sales`]. Other ERPs send
-    /// shipments as commands.
+    /// Whether the gateway implements [`Gateway::changes`] and [`Gateway::sales`]. Other ERPs
+    /// [report](Gateway::report) one sale at a time, or send shipments as commands.
     fn is_polled(&self) -> bool {
         false
     }
 
-    /// Whether polled sales have their [books](Sale::books). The orders of any other ERP are not
-    /// checked.
-    fn reports_books(&self) -> bool {
+    /// Whether the orders of a connection with these stored options are checked against their
+    /// sales. A gateway that is not [polled](Driver::is_polled) then implements
+    /// [`Gateway::report`].
+    fn reports_books(&self, options: &str) -> bool {
+        let _ = options;
         false
     }
 
@@ -86,8 +91,10 @@ pub trait Driver: Send + Sync {
         false
     }
 
-    /// What the ERP can do with an order after its export.
-    fn capabilities(&self) -> Capabilities {
+    /// What the ERP can do with an order after its export, given the stored options of its
+    /// connection.
+    fn capabilities(&self, options: &str) -> Capabilities {
+        let _ = options;
         Capabilities::default()
     }
 
@@ -119,22 +126,43 @@ pub trait Driver: Send + Sync {
 pub struct Capabilities {
     /// Whether it accepts [`MessageType::OrderAmended`].
     pub amends: bool,
+    /// Whether it accepts [`MessageType::OrderHeld`] and [`MessageType::OrderReleased`].
+    pub holds: bool,
     /// Whether it accepts [`MessageType::OrderReopened`].
     pub reopens: bool,
     /// Whether it accepts [`MessageType::RefundWithdrawn`].
     pub withdraws_refunds: bool,
+    /// Whether it accepts [`MessageType::PaymentReversed`].
+    pub reverses_payments: bool,
     /// Whether goods that are refunded before shipping stay on its delivery.
     pub ships_refunded_goods: bool,
+    /// Whether the service is sure to learn of its shipments. If not, an order that looks unshipped
+    /// may have left long ago.
+    pub reports_shipments: bool,
+    /// Whether it acts on the [`DesiredState`] of its messages, and on nothing else. It then needs
+    /// a message for every change of that state, and a new one if the latest has not arrived.
+    pub follows_desired_state: bool,
 }
 
 impl Capabilities {
     /// Those of an ERP that follows the whole lifecycle.
     pub const ALL: Capabilities = Capabilities {
         amends: true,
+        holds: true,
         reopens: true,
         withdraws_refunds: true,
+        reverses_payments: true,
         ships_refunded_goods: false,
+        reports_shipments: true,
+        follows_desired_state: false,
     };
+
+    /// Whether a message can stop the goods of a confirmed sale, and let them ship again. An ERP
+    /// that accepts no holds learns that from an amendment.
+    #[must_use]
+    pub fn can_stop_goods(self) -> bool {
+        self.holds || self.amends
+    }
 }
 
 /// The failure of a message that was queued for another kind of ERP. See [`Capabilities`].
@@ -211,6 +239,13 @@ pub trait Gateway: Send + Sync {
         ))
     }
 
+    /// Asks the ERP about one sale. [`Failure::Crashed`] says that the failure concerns only this
+    /// sale.
+    async fn report(&self, request: ReportRequest<'_>) -> Result<Report, Failure> {
+        let _ = request;
+        Ok(Report::NotReported)
+    }
+
     /// Reads the stock figures of all products. Once an order is delivered, they must count it.
     /// `None` if the ERP cannot be read, and reports its figures through the API instead.
     async fn stock(&self, progress: Progress<'_>) -> Result<Option<Figures>, Failure> {
@@ -232,8 +267,14 @@ model::token_enum! {
         OrderReopened = "order.reopened",
         /// The order changed after its export.
         OrderAmended = "order.amended",
+        /// The order may not ship for now.
+        OrderHeld = "order.held",
+        /// The order may ship again.
+        OrderReleased = "order.released",
         /// The order was paid in full or in part.
         PaymentReceived = "payment.received",
+        /// A payment was taken back in full or in part, for example by a chargeback.
+        PaymentReversed = "payment.reversed",
         /// The order was refunded in full or in part.
         RefundCreated = "refund.created",
         /// The shop deleted a refund.
@@ -248,6 +289,25 @@ impl MessageType {
     #[must_use]
     pub fn is_export(self) -> bool {
         matches!(self, MessageType::OrderCreated | MessageType::OrderReplaced)
+    }
+
+    /// Whether the message changes a sale that the ERP has: its content, or whether it may ship.
+    #[must_use]
+    pub fn is_change(self) -> bool {
+        matches!(
+            self,
+            MessageType::OrderAmended | MessageType::OrderHeld | MessageType::OrderReleased
+        )
+    }
+
+    /// Whether the message is about a payment or a refund.
+    #[must_use]
+    pub fn is_money(self) -> bool {
+        let is_payment = matches!(
+            self,
+            MessageType::PaymentReceived | MessageType::PaymentReversed
+        );
+        is_payment || self.is_refund()
     }
 
     /// Whether the message is about a refund.
@@ -272,6 +332,9 @@ impl MessageType {
             self,
             MessageType::OrderReopened
                 | MessageType::OrderAmended
+                | MessageType::OrderHeld
+                | MessageType::OrderReleased
+                | MessageType::PaymentReversed
                 | MessageType::RefundWithdrawn
                 | MessageType::BookkeepingDue
         )
@@ -285,10 +348,27 @@ pub enum Verification {
     LookupThenSend,
     /// Look it up, and trust "not found" only after the settle window.
     LookupAndWait,
+    /// Like `LookupAndWait`, but the lookup may end in [`Failure::NotListed`]. An operator then has
+    /// to check.
+    LookupIfListed,
     /// Resend it: the receiver is idempotent.
     Resend,
+    /// Like `Resend`, for a desired state. The receiver never rejects a state that it has applied,
+    /// so its rejection also proves that the earlier attempt had no effect.
+    ResendState,
     /// An operator has to check.
     Manual,
+}
+
+impl Verification {
+    /// Whether "not found" is trusted only after the settle window.
+    #[must_use]
+    pub fn waits_for_settle_window(self) -> bool {
+        matches!(
+            self,
+            Verification::LookupAndWait | Verification::LookupIfListed
+        )
+    }
 }
 
 /// An order with this many lines may keep an ERP busy beyond our timeout.
@@ -369,12 +449,12 @@ impl Outgoing {
         }
     }
 
-    /// The order in the payload, with its taxes [restated](line_taxes::restated) for an ERP.
+    /// The order in the payload, with its taxes [restated](model::tax::restated) for an ERP.
     ///
     /// # Errors
     /// [`Failure::Conflict`] if there is none.
     pub fn order(&self) -> Result<Order, Failure> {
-        let order = self.content.order.clone().map(line_taxes::restated);
+        let order = self.content.order.clone().map(model::tax::restated);
         order
             .ok_or_else(|| Failure::Conflict("the stored message has no readable order".to_owned()))
     }

@@ -141,11 +141,16 @@ pub enum Failure {
         /// Its `Retry-After`, if any.
         retry_after: Option<Duration>,
     },
-    /// A lookup's "not found" came from a cache, and may predate the order. It proves nothing.
+    /// A lookup's response came from a cache, and may predate the message. It proves nothing.
     #[error(
-        "the lookup's 404 is too old by its Age header; if this repeats, disable caching of lookups"
+        "the lookup's response is too old by its Age header; if this repeats, disable caching of lookups"
     )]
     StaleLookup,
+    /// A lookup cannot tell whether the message has arrived.
+    #[error(
+        "the ERP's report does not list such money by its reference, so an operator has to check"
+    )]
+    NotListed,
     /// The connection is of the kind `none`: the tenant has no ERP, or the shop is not notified.
     #[error("the connection is of the kind 'none', so nothing is sent")]
     NoDestination,
@@ -170,7 +175,7 @@ impl Failure {
             | Failure::Unavailable { .. }
             | Failure::StaleLookup
             | Failure::NoDestination => FailureKind::NotSent,
-            Failure::Unknown(_) => FailureKind::Unknown,
+            Failure::Unknown(_) | Failure::NotListed => FailureKind::Unknown,
         }
     }
 

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use chrono::NaiveDate;
 use model::money::Currency;
 use model::order::Order;
+use model::refund::ReturnedVia;
 use model::time::Timestamp;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
@@ -173,7 +174,7 @@ pub enum Stage {
     Failed,
     /// Not to be delivered.
     Cancelled,
-    /// Refunded in full.
+    /// Fully refunded.
     Refunded,
     /// A custom status that the settings do not list, or no status at all.
     #[default]
@@ -289,6 +290,8 @@ pub struct ShopRefund {
     pub refunded_at: Option<Timestamp>,
     /// Known only from [`ShopApi::refunds`].
     pub lines: Vec<ShopRefundLine>,
+    /// How the money went back. `None` if the shop has called the gateway.
+    pub returned_via: Option<ReturnedVia>,
 }
 
 /// The part of a refund that belongs to one order line.
@@ -300,6 +303,8 @@ pub struct ShopRefundLine {
     pub qty: Decimal,
     /// The amount, including tax.
     pub amount: Decimal,
+    /// The tax in `amount`, as the shop's staff have entered it.
+    pub tax: Decimal,
 }
 
 /// What is shown with an issue, so that an operator recognises the order.

@@ -118,20 +118,28 @@ pub fn split_tax(name: &str) -> (Option<&str>, &str) {
         .map_or((None, name), |(scope, rate)| (Some(scope), rate))
 }
 
+/// The rates in the name of a tax, lowest first. `IN:9+9` names two taxes on one line.
+pub(crate) fn rates_in(name: &str) -> Option<Vec<Decimal>> {
+    let (_, text) = split_tax(name);
+    let mut rates: Vec<Decimal> = text.split('+').map(exact).collect::<Option<_>>()?;
+    rates.sort_unstable();
+    Some(rates)
+}
+
 /// Like `split_tax`, and validates both parts.
-pub(crate) fn parse_tax(name: &str) -> Result<(Option<&str>, Decimal), String> {
-    let (scope, rate) = split_tax(name);
-    let rate = exact(rate)
-        .ok_or_else(|| format!("'{rate}' is not a rate in percent, such as 19 or 5.5"))?;
-    let is_valid = |scope: &str| {
-        is_country(scope) || (rate.is_zero() && [EU_SCOPE, EXPORT_SCOPE].contains(&scope))
-    };
+pub(crate) fn parse_tax(name: &str) -> Result<(Option<&str>, Vec<Decimal>), String> {
+    let (scope, text) = split_tax(name);
+    let rates = rates_in(name)
+        .ok_or_else(|| format!("'{text}' is not a rate in percent, such as 19 or 5.5"))?;
+    let is_zero = rates == [Decimal::ZERO];
+    let is_valid =
+        |scope: &str| is_country(scope) || (is_zero && [EU_SCOPE, EXPORT_SCOPE].contains(&scope));
     if let Some(scope) = scope.filter(|scope| !is_valid(scope)) {
         return Err(format!(
             "'{scope}' is not a country code; expected a value such as ES:21=57 or EU:0=10"
         ));
     }
-    Ok((scope, rate))
+    Ok((scope, rates))
 }
 
 #[cfg(test)]
@@ -148,6 +156,7 @@ mod tests {
             "tax:19",
             "tax:DE:5.5",
             "tax:EU:0",
+            "tax:IN:9+9",
         ] {
             assert_eq!(
                 Source::from_text(text)

@@ -13,13 +13,16 @@ use std::collections::BTreeMap;
 use chrono::NaiveDate;
 use rust_decimal::Decimal;
 
-use crate::ledger::Ledger;
+use crate::ledger::{DocumentKind, Ledger};
 use crate::sale::{ErpId, OpenItem, Sale};
 
 mod documents;
 mod payouts;
+mod proof;
 #[cfg(test)]
 mod tests;
+
+pub use proof::{Flaw, MissingSetting};
 
 /// The part of an order's books that is the service's to book. Staff keep the rest.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,7 +39,7 @@ pub struct BookingOptions {
     pub adds_rounding: bool,
     /// The ids of the refunds whose credit notes the service posts, even without `invoices`.
     pub credit_notes: Vec<String>,
-    /// The ids of the refunds that the service pays out.
+    /// The ids of the refunds that the service pays out, if the payment provider has returned them.
     pub payouts: Vec<String>,
     /// Whether the service matches documents and money with each other.
     pub matches: bool,
@@ -65,6 +68,12 @@ pub enum Booking {
         document: ErpId,
         /// What to add to the draft's total. It can be below zero.
         amount: Decimal,
+    },
+    /// Give the rows of a draft the tax of 0 % and the revenue accounts that the connection's
+    /// settings choose today, and take the ERP's cash rounding off the draft.
+    ApplySettings {
+        /// The draft.
+        document: ErpId,
     },
     /// Post a draft.
     Post {
@@ -96,7 +105,14 @@ pub struct Payout {
 /// Why the service does not book something that is missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
-    /// The invoice is a draft that does not give the net sale, or that staff are working on.
+    /// A draft has failed the check before posting.
+    Unproven {
+        /// Whether the draft is an invoice or a credit note.
+        kind: DocumentKind,
+        /// The first thing that the check has found.
+        flaw: Flaw,
+    },
+    /// The invoice is a draft that staff are working on.
     DraftInvoice,
     /// The order has an invoice, but is no longer invoiced in full, and the rest is left to staff.
     PartlyInvoiced,
@@ -112,6 +128,13 @@ pub enum Obstacle {
         amount: Decimal,
         /// The numbers of the unassigned bookings that may be that money.
         bookings: Vec<String>,
+    },
+    /// The refund has bypassed the gateway, and nobody has said yet how its money went back.
+    ReturnUnknown {
+        /// Our id of the refund.
+        refund_id: String,
+        /// The amount that is not paid out.
+        amount: Decimal,
     },
     /// No journal of the service has this part of a refund left, so the money has gone another way.
     NoJournalCovers {

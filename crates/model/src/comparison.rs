@@ -1,8 +1,8 @@
 //! Compares an order with what the ERP itself reports, never with what was sent to it.
 //!
 //! The ledger cannot foresee everything that people do in two systems. Whatever it misses shows up
-//! here as a [`Difference`]: in status, in goods, in the net sale or in net paid. A section that
-//! the [`Sale`] lacks is not checked.
+//! here as a [`Difference`]: in status, in goods, in the net sale, in tax or in net paid. A
+//! section that the [`Sale`] lacks is not checked.
 
 use rust_decimal::Decimal;
 
@@ -15,14 +15,15 @@ mod goods;
 mod money;
 mod net_paid;
 mod result;
+mod tax;
 #[cfg(test)]
 mod tests;
 
 pub use attribution::{CustomerOrder, attribute};
-pub use net_paid::RecordedPayment;
+pub use net_paid::{RecordedPayment, outgoing_left_to_staff};
 pub use result::{
-    AttributedMoney, ComparedLine, ComparedPayment, Comparison, Difference, DifferenceKind,
-    NotBookedYet,
+    AttributedMoney, ComparedLine, ComparedPayment, ComparedTax, Comparison, Difference,
+    DifferenceKind, Figure, NotBookedYet,
 };
 
 use goods::GoodsComparison;
@@ -73,9 +74,12 @@ pub fn compare(ledger: &Ledger, sale: &Sale, context: &ComparisonContext<'_>) ->
     if let Some(books) = &sale.books {
         let is_finished = is_finished(ledger, sale);
         documents::compare_net_sale(&mut comparison, ledger, books, is_finished);
+        tax::compare(&mut comparison, ledger, books);
         documents::find_lost_invoices(&mut comparison, ledger, books, context.last);
     }
-    if let Some(money) = &sale.money {
+    if let Some(money) = &sale.money
+        && sale.covers_money_of(ledger)
+    {
         money::compare(&mut comparison, ledger, money, sale.books.as_ref(), context);
     }
 
@@ -131,14 +135,26 @@ fn is_finished(ledger: &Ledger, sale: &Sale) -> bool {
 }
 
 /// Whether the ERP ships goods that may not ship, holds back goods that may, or has cancelled a
-/// sale whose goods the customer still has.
+/// sale whose goods the customer still has, or may have.
 fn difference_in_status(ledger: &Ledger, sale: &Sale) -> Option<DifferenceKind> {
     if sale.is_cancelled() {
         // After a full refund, the customer may keep the goods.
-        if sale.customer_has_goods() && !ledger.balance().is_fully_refunded() {
+        if ledger.balance().is_fully_refunded() {
+            return None;
+        }
+
+        if sale.customer_has_goods() {
             return Some(DifferenceKind::CancelledSale);
         }
-        return None;
+        if ledger.state().is_cancelled() || sale.rules_out_goods(ledger) {
+            return None;
+        }
+
+        // The order cannot follow its sale.
+        if sale.has_shipped_goods() || !ledger.shipments().is_empty() {
+            return Some(DifferenceKind::CancelledSale);
+        }
+        return Some(DifferenceKind::UnprovenCancellation);
     }
 
     let dispatch = sale.dispatch?;

@@ -10,13 +10,16 @@ use rust_decimal::Decimal;
 
 use crate::order::Order;
 use crate::shipment::Shipment;
+use crate::time::Timestamp;
 
+mod assignment;
 mod balance;
 mod booked_by_hand;
 mod books;
 mod event;
 mod goods;
 mod payment_status;
+mod reversal;
 mod split;
 mod state;
 mod stop;
@@ -24,12 +27,14 @@ mod stored;
 #[cfg(test)]
 pub(crate) mod tests;
 
+pub use assignment::{RefundedGoods, UnclearRefund};
 pub use balance::Balance;
 pub use booked_by_hand::BookedByHand;
 pub use books::{Books, Document, DocumentKind};
 pub use event::{LedgerEvent, LedgerRejection};
 pub use goods::{Fulfilment, Goods, Returns};
 pub use payment_status::PaymentStatus;
+pub use reversal::{ReversalEntry, ReversedPayment};
 pub use split::{RefundEntry, Split};
 pub use state::{CancelledBy, OrderState, StateEvent};
 pub use stop::Stop;
@@ -46,6 +51,9 @@ pub struct Ledger {
     /// The part of a payment booked by hand that exceeds the order's total. It is not part of
     /// `paid` until an edit changes the total.
     paid_ahead: Decimal,
+    /// When the customer made the payment that was booked by hand.
+    paid_by_hand_at: Option<Timestamp>,
+    reversals: Vec<ReversalEntry>,
     refunds: Vec<RefundEntry>,
     lowered_lines: BTreeSet<String>,
     shipments: Vec<Shipment>,
@@ -76,7 +84,7 @@ impl Ledger {
         self.state
     }
 
-    /// The sum of the payments, including one that was booked by hand.
+    /// The sum of the payments, including one that was booked by hand. No reversal lowers it.
     #[must_use]
     pub fn paid(&self) -> Decimal {
         self.paid
@@ -132,7 +140,7 @@ impl Ledger {
         self.on_hold
     }
 
-    /// Whether payments covered the order until a change raised it. Only then can it be underpaid.
+    /// Whether payments covered the order until a change raised it, or until one was reversed.
     #[must_use]
     pub fn was_paid_in_full(&self) -> bool {
         self.was_paid_in_full
@@ -150,9 +158,11 @@ impl Ledger {
         Balance {
             total: self.order.gross(),
             paid: self.paid,
+            reversed: self.reversals.iter().map(|one| one.reversal.amount).sum(),
             refunded: self.refunds.iter().map(|entry| entry.refund.amount).sum(),
             repaid: self.refunds.iter().map(|entry| entry.split.repaid).sum(),
             waived: self.refunds.iter().map(|entry| entry.split.waived).sum(),
+            unreturned: self.refunds.iter().map(RefundEntry::unreturned).sum(),
             is_cancelled: self.state.is_cancelled(),
         }
     }

@@ -7,12 +7,14 @@ pub mod email;
 pub mod json;
 pub mod ledger;
 pub mod money;
+pub mod name;
 pub mod order;
 pub mod payment;
 pub mod recipient;
 pub mod refund;
 pub mod sale;
 pub mod shipment;
+pub mod tax;
 pub mod time;
 pub mod tolerance;
 

@@ -1,4 +1,4 @@
-//! A payment of an order, as the shop reports it.
+//! A payment of an order, as the shop reports it, and the reversal of a payment.
 
 use crate::body::{CurrencyCode, Instant, PositiveDecimal, Text, Violations};
 use crate::json::Json;
@@ -21,6 +21,23 @@ crate::body! {
         reference: Option<Text<1, 255>>,
         /// When it was paid.
         paid_at: Option<Instant>,
+        /// `true` if it paid the whole order as the order was then. If the order has been raised
+        /// since, the rest is due and the goods wait, as if the payment had been recorded first.
+        in_full: Option<bool>,
+    }
+
+    /// Money of a payment that the customer has taken back, or that has never arrived: a chargeback,
+    /// a bounced direct debit, or a payment that was recorded by mistake.
+    pub struct Reversal {
+        /// The provider's id of the dispute, or any other name. Permanently unique per order.
+        reference: Text<1, 200>,
+        /// The amount, in the payment's currency and without fees. At most what earlier reversals
+        /// have left of the payment.
+        amount: PositiveDecimal<15, 6>,
+        /// Why the payment was reversed.
+        reason: Option<Text<1, 500>>,
+        /// When the money was taken back.
+        reversed_at: Option<Instant>,
     }
 }
 

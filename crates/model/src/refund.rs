@@ -1,11 +1,39 @@
 //! A refund of an order, as the shop reports it.
 
 use crate::body::{
-    CurrencyCode, Instant, List, PositiveDecimal, Text, UnsignedDecimal, Violations,
+    CurrencyCode, Instant, List, PositiveDecimal, Text, UnsignedDecimal, Violations, code,
 };
 use crate::json::Json;
-use crate::money::{Currency, exact};
+use crate::money::{Currency, exact, sum};
 use crate::order::MAX_LINES;
+
+/// The most tax figures of one refund. A line of an order can have as many taxes.
+const MAX_RATES: usize = 50;
+
+crate::token_enum! {
+    /// How the money of a refund went back to the customer.
+    pub enum ReturnedVia {
+        /// The shop has called the payment gateway.
+        Gateway = "gateway",
+        /// Staff have returned it in the payment provider's own dashboard.
+        Dashboard = "dashboard",
+        /// Staff have returned it in any other way, usually by bank transfer.
+        Bank = "bank",
+        /// It has not gone back, and is still owed to the customer.
+        NotAtAll = "none",
+        /// The shop has not called the gateway, and nobody has said what happened instead.
+        Unknown = "unknown",
+    }
+}
+
+impl ReturnedVia {
+    /// Whether the money has left the account that received the payment. Only then may the service
+    /// book the payout.
+    #[must_use]
+    pub fn is_by_provider(self) -> bool {
+        matches!(self, ReturnedVia::Gateway | ReturnedVia::Dashboard)
+    }
+}
 
 crate::body! {
     /// A refund of an order, or of a part of it.
@@ -25,8 +53,15 @@ crate::body! {
         /// The refunded lines, for the credit note. `amount` applies even if these add up
         /// differently.
         items: List<RefundedLine, 0, MAX_LINES>,
+        /// The tax in `amount`, for each rate. If it is left out, the tax follows from `items`, and
+        /// the rest of `amount` is spread over the order's rates. If it is given and is not that
+        /// tax, the service posts no credit note, and raises an issue.
+        taxes: List<RefundedTax, 0, MAX_RATES>,
         /// When the refund was made.
         refunded_at: Option<Instant>,
+        /// How the money went back: `gateway` (the default), `dashboard` (of the payment provider),
+        /// `bank`, `none` (it is still owed) or `unknown` (an operator is asked before a payout).
+        returned_via: Option<ReturnedVia>,
     }
 
     /// What was refunded of a line of the order.
@@ -37,6 +72,14 @@ crate::body! {
         qty: UnsignedDecimal<9, 6>,
         /// The amount refunded for the line, including tax.
         amount: Option<UnsignedDecimal<15, 6>>,
+    }
+
+    /// The tax of one rate that a refund includes.
+    pub struct RefundedTax {
+        /// The rate in percent: 19 is 19 %. Amounts with the same rate are added up.
+        rate: UnsignedDecimal<3, 6>,
+        /// The tax at that rate, with at most the currency's minor digits.
+        amount: UnsignedDecimal<15, 6>,
     }
 }
 
@@ -58,5 +101,42 @@ fn check_amounts(body: &Json, violations: &mut Violations) {
         .enumerate()
     {
         check(&format!("/items/{index}/amount"), line);
+    }
+
+    let taxes = body
+        .get("taxes")
+        .and_then(Json::as_array)
+        .unwrap_or_default();
+    for (index, tax) in taxes.iter().enumerate() {
+        check(&format!("/taxes/{index}/amount"), tax);
+    }
+    check_taxes(body, taxes, violations);
+}
+
+/// The tax is a part of the refund's amount, and a rate of zero has none.
+fn check_taxes(body: &Json, taxes: &[Json], violations: &mut Violations) {
+    let figure = |of: &Json, name: &str| of.text(name).and_then(exact);
+
+    for (index, tax) in taxes.iter().enumerate() {
+        let has_amount = figure(tax, "amount").is_some_and(|amount| !amount.is_zero());
+        if has_amount && figure(tax, "rate").is_some_and(|rate| rate.is_zero()) {
+            violations.add(
+                format!("/taxes/{index}/amount"),
+                code::TOTALS_DIFFER,
+                "A tax of 0 % has no amount; send the tax itself, and not what it is charged on.",
+            );
+        }
+    }
+
+    let all_taxes = sum(taxes.iter().map(|tax| figure(tax, "amount")));
+    if let (Some(tax), Some(amount)) = (all_taxes, figure(body, "amount"))
+        && !taxes.is_empty()
+        && tax > amount
+    {
+        violations.add(
+            "/taxes",
+            code::TOTALS_DIFFER,
+            "These taxes add up to more than `amount`, which includes them.",
+        );
     }
 }

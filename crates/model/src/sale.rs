@@ -7,6 +7,8 @@
 //!
 //! Every section of a sale is optional. `None` means that the ERP does not say, and that section is
 //! then not checked. An empty list means that the ERP has none.
+//!
+//! An ERP without a connector of its own describes its sale in JSON, as a [`report`].
 
 mod books;
 mod goods;
@@ -14,19 +16,24 @@ mod lines;
 mod money;
 #[cfg(test)]
 pub(crate) mod notation;
+pub mod report;
 mod shipments;
 #[cfg(test)]
 mod tests;
+mod unreported;
 
 pub use books::{
-    DocumentOrigin, DocumentStatus, NextInvoice, SaleBooks, SaleDocument, Undelivered,
+    Addressee, DocumentDetails, DocumentOrigin, DocumentStatus, MisplacedRevenue, NextInvoice,
+    SaleBooks, SaleDocument, Undelivered, UntaxedRevenue,
 };
 pub use goods::{Dispatch, SaleLine, SaleShipment, ShippedPart};
 pub use lines::MatchedLine;
 pub(crate) use lines::QUANTITY_DIGITS;
 pub use money::{
     MoneyBooking, MoneyOrigin, MoneyStatus, OpenItem, SaleMoney, UnassignedMoney, payout_name,
+    reversal_name,
 };
+pub use unreported::Unreported;
 
 /// An ERP's id of a record. Only the connector that has made an id knows what is in it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -56,6 +63,8 @@ pub struct Sale {
     pub books: Option<SaleBooks>,
     /// The money that has come in and gone out, whoever has booked it.
     pub money: Option<SaleMoney>,
+    /// What the ERP does not say within the sections above.
+    pub unreported: Vec<Unreported>,
 }
 
 /// Where a sale stands in the ERP.

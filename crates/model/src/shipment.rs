@@ -70,7 +70,8 @@ pub(crate) fn is_web_address(text: &str) -> bool {
     Url::parse(text).is_ok_and(|url| ["https", "http"].contains(&url.scheme()))
 }
 
-fn check_tracking_url(body: &Json, violations: &mut Violations) {
+/// Adds a violation unless the `trackingUrl` of a body is a web address.
+pub fn check_tracking_url(body: &Json, violations: &mut Violations) {
     if body
         .text("trackingUrl")
         .is_some_and(|text| !is_web_address(text))
@@ -80,6 +81,21 @@ fn check_tracking_url(body: &Json, violations: &mut Violations) {
             code::NOT_A_URL,
             "This must be a URL that starts with https:// or http://.",
         );
+    }
+}
+
+impl Tracking {
+    /// This tracking data, with that of a `recorded` shipment in each field that it lacks.
+    #[must_use]
+    pub fn or_that_of(self, recorded: &Shipment) -> Tracking {
+        Tracking {
+            carrier: self.carrier.or_else(|| recorded.carrier.clone()),
+            tracking_number: self
+                .tracking_number
+                .or_else(|| recorded.tracking_number.clone()),
+            tracking_url: self.tracking_url.or_else(|| recorded.tracking_url.clone()),
+            shipped_at: self.shipped_at.or(recorded.shipped_at),
+        }
     }
 }
 

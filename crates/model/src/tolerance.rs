@@ -77,6 +77,15 @@ pub fn tax_of_sale(minor_unit: Decimal, lines: usize) -> Decimal {
     minor_unit * Decimal::from((lines / 2).max(10))
 }
 
+/// Between an order's tax at one rate and that of its documents: [`tax_of_sale`], and two cents for
+/// each document.
+///
+/// The shop and the ERP each round the tax of every credit note on their own.
+#[must_use]
+pub fn tax_of_rate(minor_unit: Decimal, lines: usize, documents: usize) -> Decimal {
+    tax_of_sale(minor_unit, lines) + net_sale(minor_unit, documents)
+}
+
 /// Between the amount that a booking should have and the amount that the ERP has: three cents.
 ///
 /// The shop and the ERP each round a document on their own. A connector books nothing to correct

@@ -20,6 +20,7 @@ use crate::record::SALE;
 use crate::session::Session;
 use crate::warning::Warning;
 
+mod as_charged;
 mod bundles;
 mod correction;
 mod credit_notes;

@@ -310,6 +310,26 @@ impl Api {
         records(reply, model)
     }
 
+    /// Reads records with those that they link to, in one transaction, oldest first.
+    pub(crate) async fn search_nested(
+        &self,
+        model: &str,
+        domain: Value,
+        fields: Value,
+    ) -> Result<Vec<Json>, Failure> {
+        let query = json!({"domain": domain, "specification": fields, "order": "id"});
+        let reply = self
+            .call_read_only(model, "web_search_read", &query)
+            .await?;
+
+        match reply.done(model)?.get("records").and_then(Json::as_array) {
+            Some(found) => Ok(found.to_vec()),
+            None => Err(Failure::NotDelivered(format!(
+                "the ERP's response is not a list of {model}"
+            ))),
+        }
+    }
+
     pub(crate) async fn read(
         &self,
         model: &str,

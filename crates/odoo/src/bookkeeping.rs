@@ -18,6 +18,7 @@ use crate::record::PAYMENT;
 use crate::rights;
 use crate::session::Session;
 
+mod rows;
 mod steps;
 
 /// Books what the sale of a message lacks.
@@ -26,7 +27,7 @@ mod steps;
 /// the invoice cannot be posted. The message then fails with all such rejections.
 pub(crate) async fn book(session: &Session<'_>, message: &Outgoing) -> Result<Receipt, Failure> {
     let request = message.content.bookkeeping.as_ref().ok_or_else(|| {
-        Failure::Rejected("the stored message does not say what to settle".to_owned())
+        Failure::Rejected("the stored message does not say what to book".to_owned())
     })?;
     let ledger = match message.ledger.as_deref() {
         Some(ledger) => ledger.clone(),
@@ -131,7 +132,9 @@ async fn catch_up(
             books.refresh_sale().await?;
             books.refresh_documents().await?;
         }
-        Booking::AddRounding { .. } => books.refresh_documents().await?,
+        Booking::AddRounding { .. } | Booking::ApplySettings { .. } => {
+            books.refresh_documents().await?;
+        }
         // Odoo matches a credit note with its invoice when it is posted.
         Booking::Post { .. } => {
             books.refresh_documents().await?;
@@ -158,7 +161,10 @@ fn forget_open_items(sale: &mut OdooSale, matched: &[ErpId]) {
 /// Switches off the steps of the same kind as one that has failed.
 fn give_up(step: &Booking, options: &mut BookingOptions) {
     match step {
-        Booking::CreateInvoice | Booking::AddRounding { .. } | Booking::Post { .. } => {
+        Booking::CreateInvoice
+        | Booking::AddRounding { .. }
+        | Booking::ApplySettings { .. }
+        | Booking::Post { .. } => {
             options.invoices = false;
             options.credit_notes.clear();
         }
@@ -171,6 +177,7 @@ fn had_no_effect(step: &Booking) -> String {
     let what = match step {
         Booking::CreateInvoice => "create the invoice",
         Booking::AddRounding { .. } => "add a rounding line",
+        Booking::ApplySettings { .. } => "correct the taxes and accounts of a draft",
         Booking::Post { .. } => "post a draft",
         Booking::PayOut(_) => "book the payout of a refund",
         Booking::Match(_) => "match the order's invoices and payments",

@@ -32,7 +32,7 @@ const PAGE: usize = 500;
 
 /// A kind of record that the list follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum RecordKind {
     Sale,
     /// A delivery order or a return.
     Transfer,
@@ -44,7 +44,7 @@ enum Kind {
 }
 
 /// A kind of record whose list goes on after this id.
-type Position = (Kind, i64);
+type Position = (RecordKind, i64);
 
 /// Lists one page. It has up to [`PAGE`] records of each kind whose list has not ended.
 pub(crate) async fn list(
@@ -98,7 +98,7 @@ pub(crate) async fn list(
 async fn first_positions(session: &Session<'_>) -> Result<Vec<Position>, Failure> {
     let sees_money = read::is_accountant(session).await?;
 
-    let kinds = Kind::ALL
+    let kinds = RecordKind::ALL
         .into_iter()
         .filter(|kind| sees_money || !kind.is_money());
     Ok(kinds.map(|kind| (kind, 0)).collect())
@@ -127,14 +127,16 @@ fn read_cursor(cursor: &str) -> Result<Vec<Position>, Failure> {
 
 fn read_position(part: &str) -> Option<Position> {
     let (model, after) = part.split_once(':')?;
-    let kind = Kind::ALL.into_iter().find(|kind| kind.model() == model)?;
+    let kind = RecordKind::ALL
+        .into_iter()
+        .find(|kind| kind.model() == model)?;
     Some((kind, after.parse().ok()?))
 }
 
 /// One page of the changed records of a kind, ordered by id, and the time on Odoo's clock.
 async fn changed_records(
     session: &Session<'_>,
-    kind: Kind,
+    kind: RecordKind,
     since: Timestamp,
     after: i64,
 ) -> Result<(Vec<Json>, Option<Timestamp>), Failure> {
@@ -148,7 +150,7 @@ async fn changed_records(
     fields["write_date"] = json!({});
 
     // Tracking numbers exist only if delivery methods are enabled.
-    if kind == Kind::Transfer && session.api.field(PICKING, "carrier_id").await?.is_some() {
+    if kind == RecordKind::Transfer && session.api.field(PICKING, "carrier_id").await?.is_some() {
         fields["carrier_tracking_ref"] = json!({});
     }
 
@@ -173,27 +175,27 @@ async fn changed_records(
     }
 }
 
-impl Kind {
-    const ALL: [Kind; 5] = [
-        Kind::Sale,
-        Kind::Transfer,
-        Kind::Document,
-        Kind::Payment,
-        Kind::JournalItem,
+impl RecordKind {
+    const ALL: [RecordKind; 5] = [
+        RecordKind::Sale,
+        RecordKind::Transfer,
+        RecordKind::Document,
+        RecordKind::Payment,
+        RecordKind::JournalItem,
     ];
 
     fn model(self) -> &'static str {
         match self {
-            Kind::Sale => SALE,
-            Kind::Transfer => PICKING,
-            Kind::Document => DOCUMENT,
-            Kind::Payment => PAYMENT,
-            Kind::JournalItem => JOURNAL_ITEM,
+            RecordKind::Sale => SALE,
+            RecordKind::Transfer => PICKING,
+            RecordKind::Document => DOCUMENT,
+            RecordKind::Payment => PAYMENT,
+            RecordKind::JournalItem => JOURNAL_ITEM,
         }
     }
 
     fn is_money(self) -> bool {
-        matches!(self, Kind::Payment | Kind::JournalItem)
+        matches!(self, RecordKind::Payment | RecordKind::JournalItem)
     }
 
     /// Selects the records that can concern one of our sales.
@@ -202,11 +204,11 @@ impl Kind {
         let has_origin = json!(["origin", "!=", false]);
 
         match self {
-            Kind::Sale => json!([has_origin]),
-            Kind::Transfer => json!([["sale_id", "any", [has_origin]]]),
-            Kind::Document => json!([["move_type", "in", ["out_invoice", "out_refund"]]]),
-            Kind::Payment => json!([["partner_type", "=", "customer"]]),
-            Kind::JournalItem => read::domain_of_all_money(),
+            RecordKind::Sale => json!([has_origin]),
+            RecordKind::Transfer => json!([["sale_id", "any", [has_origin]]]),
+            RecordKind::Document => json!([["move_type", "in", ["out_invoice", "out_refund"]]]),
+            RecordKind::Payment => json!([["partner_type", "=", "customer"]]),
+            RecordKind::JournalItem => read::domain_of_all_money(),
         }
     }
 
@@ -216,18 +218,18 @@ impl Kind {
         let reversed_invoice = json!({"fields": {"invoice_origin": {}}});
 
         match self {
-            Kind::Sale => json!({
+            RecordKind::Sale => json!({
                 "origin": {}, "state": {}, "amount_total": {}, "delivery_status": {},
             }),
-            Kind::Transfer => json!({"state": {}, "sale_id": {"fields": {"origin": {}}}}),
-            Kind::Document => json!({
+            RecordKind::Transfer => json!({"state": {}, "sale_id": {"fields": {"origin": {}}}}),
+            RecordKind::Document => json!({
                 "state": {}, "amount_total": {}, "amount_residual": {}, "partner_id": {},
                 "invoice_origin": {}, "reversed_entry_id": reversed_invoice,
             }),
-            Kind::Payment => json!({
+            RecordKind::Payment => json!({
                 "state": {}, "amount": {}, "memo": {}, "date": {}, "partner_id": {}, "move_id": {},
             }),
-            Kind::JournalItem => {
+            RecordKind::JournalItem => {
                 let origins = json!({"invoice_origin": {}, "reversed_entry_id": reversed_invoice});
                 let other_item = json!({"fields": {"ref": {}, "move_id": {"fields": origins}}});
                 json!({
@@ -261,22 +263,22 @@ impl Kind {
         match self {
             // Each invoice dates its sale anew, so a confirmed sale must not go before shipments.
             // What happens to that sale's goods shows in its transfers.
-            Kind::Sale if state(row) == "sale" => Concerns::Books,
-            Kind::Sale | Kind::Transfer => Concerns::Goods,
-            Kind::Document | Kind::Payment | Kind::JournalItem => Concerns::Books,
+            RecordKind::Sale if state(row) == "sale" => Concerns::Books,
+            RecordKind::Sale | RecordKind::Transfer => Concerns::Goods,
+            RecordKind::Document | RecordKind::Payment | RecordKind::JournalItem => Concerns::Books,
         }
     }
 
     fn leads(self, row: &Json) -> Leads {
         match self {
-            Kind::Sale => Leads::to_reference(row.text("origin")),
-            Kind::Transfer => Leads::to_reference(text(row, &["sale_id", "origin"])),
-            Kind::Document => Leads {
+            RecordKind::Sale => Leads::to_reference(row.text("origin")),
+            RecordKind::Transfer => Leads::to_reference(text(row, &["sale_id", "origin"])),
+            RecordKind::Document => Leads {
                 texts: origins(row),
                 payer: payer(row),
                 ..Leads::default()
             },
-            Kind::Payment => {
+            RecordKind::Payment => {
                 // The items of a payment's journal entry say whether it is matched.
                 let has_entry = id(row, &["move_id"]).is_some();
                 Leads {
@@ -285,7 +287,7 @@ impl Kind {
                     ..Leads::default()
                 }
             }
-            Kind::JournalItem => {
+            RecordKind::JournalItem => {
                 let is_matched_in_full = is_set(row, "reconciled");
                 Leads {
                     texts: texts(row, &["name", "ref"]),
@@ -348,7 +350,7 @@ mod tests {
 
     #[test]
     fn a_cursor_names_the_lists_that_go_on() {
-        let positions = [(Kind::Sale, 500), (Kind::JournalItem, 1730)];
+        let positions = [(RecordKind::Sale, 500), (RecordKind::JournalItem, 1730)];
 
         let cursor = write_cursor(&positions).unwrap();
 
@@ -361,7 +363,7 @@ mod tests {
     fn a_second_change_within_the_same_second_has_its_own_mark() {
         let marks = ["draft", "posted"].map(|state| {
             let invoice = json!({"id": 7, "write_date": "2026-03-04 16:20:00", "state": state});
-            Kind::Document.mark(&row(&invoice)).unwrap()
+            RecordKind::Document.mark(&row(&invoice)).unwrap()
         });
 
         assert_eq!(marks[0].changed_at, marks[1].changed_at);
@@ -378,7 +380,7 @@ mod tests {
                 "matched_debit_ids": [{"debit_move_id": invoice_item}],
             });
 
-            let leads = Kind::JournalItem.leads(&row(&item));
+            let leads = RecordKind::JournalItem.leads(&row(&item));
 
             assert_eq!(leads.matched_texts, ["S00007"]);
             assert_eq!(leads.payer.map(|payer| payer.contact), contact);

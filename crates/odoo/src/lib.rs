@@ -39,6 +39,7 @@ mod period;
 mod posting;
 mod read;
 mod record;
+mod revenue;
 mod rights;
 mod rounding;
 mod session;
@@ -69,7 +70,7 @@ impl Driver for OdooDriver {
         true
     }
 
-    fn reports_books(&self) -> bool {
+    fn reports_books(&self, _: &str) -> bool {
         true
     }
 
@@ -89,8 +90,12 @@ impl Driver for OdooDriver {
         true
     }
 
-    fn capabilities(&self) -> Capabilities {
-        Capabilities::ALL
+    fn capabilities(&self, _: &str) -> Capabilities {
+        // Staff book a reversed payment. Odoo hears only of the hold that follows from it.
+        Capabilities {
+            reverses_payments: false,
+            ..Capabilities::ALL
+        }
     }
 
     fn declare(&self, command: Command) -> Command {
@@ -174,6 +179,9 @@ impl Gateway for Odoo {
             | MessageType::OrderCancelled
             | MessageType::OrderReopened
             | MessageType::OrderAmended
+            | MessageType::OrderHeld
+            | MessageType::OrderReleased
+            | MessageType::PaymentReversed
             | MessageType::RefundWithdrawn
             | MessageType::BookkeepingDue
             | MessageType::RefundCreated => Verification::LookupThenSend,
@@ -213,6 +221,9 @@ impl Gateway for Odoo {
             // These messages are simply sent again, which skips the steps that are done.
             MessageType::OrderReopened
             | MessageType::OrderAmended
+            | MessageType::OrderHeld
+            | MessageType::OrderReleased
+            | MessageType::PaymentReversed
             | MessageType::RefundWithdrawn
             | MessageType::BookkeepingDue => Ok(None),
         }
@@ -233,6 +244,9 @@ impl Gateway for Odoo {
             MessageType::OrderCancelled => cancel::cancel(session, message).await,
             MessageType::OrderReopened
             | MessageType::OrderAmended
+            | MessageType::OrderHeld
+            | MessageType::OrderReleased
+            | MessageType::PaymentReversed
             | MessageType::RefundCreated
             | MessageType::RefundWithdrawn => amend::apply(session, message).await,
             MessageType::BookkeepingDue => bookkeeping::book(session, message).await,

@@ -4,7 +4,7 @@
 
 use connector::Failure;
 use connector::erp::price::{self, leaves_taxes_to_the_erp};
-use connector::erp::tax::{Tax, TaxResolver};
+use connector::erp::tax::Tax;
 use connector::erp::text::{attributes, each_line};
 use model::money::Currency;
 use model::order::{LineKind, Order, OrderLine};
@@ -45,6 +45,16 @@ impl<'a> Mapping<'a> {
         each_line(self.order, self.line_mapper()?)
     }
 
+    /// Maps one line with these taxes, in place of those that the settings choose.
+    pub(crate) fn line_with_taxes(
+        &self,
+        line: &OrderLine,
+        taxes: Vec<&Tax>,
+    ) -> Result<Row, Failure> {
+        let needs_price = self.order.items.iter().any(has_price);
+        self.line(line, Some(Ok(taxes)), needs_price)
+    }
+
     /// The function that maps one of the order's lines.
     pub(crate) fn line_mapper(
         &self,
@@ -52,27 +62,27 @@ impl<'a> Mapping<'a> {
         let resolver = if leaves_taxes_to_the_erp(self.order)? {
             None
         } else {
-            let taxes = &self.master_data.catalogue.taxes;
-            Some(TaxResolver::new(
-                self.order,
-                taxes,
-                &self.options.sales.taxes,
-            ))
+            let catalogue = &self.master_data.catalogue;
+            Some(catalogue.resolver(self.order, self.options))
         };
 
         // An empty cell means a price of 0, so either all lines have a price or none has.
         let needs_price = self.order.items.iter().any(has_price);
 
-        Ok(move |line: &OrderLine| self.line(line, resolver.as_ref(), needs_price))
+        Ok(move |line: &OrderLine| {
+            let taxes = resolver.as_ref().map(|resolver| resolver.of_line(line));
+            self.line(line, taxes, needs_price)
+        })
     }
 
-    /// Maps one line. Without a `resolver`, the line gets Odoo's default taxes.
+    /// Maps one line. Without `taxes`, the line gets Odoo's default taxes. A failure to find the
+    /// taxes counts only for a line that has a product.
     ///
     /// The line is destructured exhaustively, so that a new field forces a decision here.
     fn line(
         &self,
         line: &OrderLine,
-        resolver: Option<&TaxResolver<'_>>,
+        taxes: Option<Result<Vec<&Tax>, Failure>>,
         needs_price: bool,
     ) -> Result<Row, Failure> {
         let OrderLine {
@@ -124,7 +134,8 @@ impl<'a> Mapping<'a> {
             .units
             .quantity(*qty, unit, product)
             .map_err(Failure::Rejected)?;
-        let taxes = resolver.map_or(Ok(Vec::new()), |resolver| resolver.of_line(line))?;
+        let sets_taxes = taxes.is_some();
+        let taxes = taxes.transpose()?.unwrap_or_default();
 
         let mut row = vec![
             ("order_line/product_id/.id", product.id.to_string()),
@@ -138,7 +149,7 @@ impl<'a> Mapping<'a> {
             // Otherwise a price list would discount the shop's price again.
             row.push(("order_line/discount", "0".to_owned()));
         }
-        if resolver.is_some() {
+        if sets_taxes {
             let ids: Vec<String> = taxes.iter().map(|tax| tax.id.to_string()).collect();
             row.push(("order_line/tax_ids/.id", ids.join(",")));
         }

@@ -4,6 +4,8 @@ use clap::{Args, ValueEnum};
 use connector::erp::bookkeeping::Bookkeeping;
 use connector::erp::options::{GatewayOptions, Named};
 use connector::erp::sale_options::{SaleOptions, check_names};
+use model::money::exact;
+use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 
 /// Only the database is required.
@@ -41,6 +43,20 @@ pub(crate) struct Options {
     #[arg(long, value_enum, default_value_t)]
     #[serde(default, skip_serializing_if = "EmailMatch::is_own")]
     pub(crate) match_email: EmailMatch,
+    /// The seller charges no tax at all, for example as a small business. A tax-free order then
+    /// needs no tax of 0 % as its reason.
+    #[arg(long)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) seller_charges_no_tax: bool,
+    /// Post revenue at these tax rates even on an account that belongs to another rate, such as
+    /// 7,20; may be repeated.
+    #[arg(
+        long = "accept-revenue-account",
+        value_name = "RATE",
+        value_delimiter = ','
+    )]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    accept_revenue_accounts: Vec<String>,
     /// Invoicing and payouts.
     #[command(flatten)]
     #[serde(default, skip_serializing_if = "Bookkeeping::is_off")]
@@ -49,6 +65,14 @@ pub(crate) struct Options {
     #[command(flatten)]
     #[serde(flatten)]
     pub(crate) sales: SaleOptions,
+}
+
+impl Options {
+    /// Whether revenue at this rate may be posted on the account of another rate.
+    pub(crate) fn accepts_any_account_for(&self, rate: Decimal) -> bool {
+        let mut accepted = self.accept_revenue_accounts.iter();
+        accepted.any(|text| exact(text) == Some(rate))
+    }
 }
 
 /// Shops do not verify a guest's e-mail address, so Odoo's own customers are excluded by default.
@@ -84,6 +108,12 @@ impl GatewayOptions for Options {
                 "--pay-out-refunds needs a --journal, because only booked payments are paid back"
                     .to_owned(),
             );
+        }
+        let mut accepted = self.accept_revenue_accounts.iter();
+        if let Some(text) = accepted.find(|text| exact(text).is_none()) {
+            return Err(format!(
+                "--accept-revenue-account needs a rate in percent, such as 7 or 5.5, and not '{text}'"
+            ));
         }
         check_names("--pricelist", &self.pricelists)?;
         self.sales.check()

@@ -3,7 +3,8 @@
 //! A page of ten sales costs as many requests as a single sale. With warm caches these are seven:
 //! the sales with their lines and transfers, the documents, the journal items, the payments without
 //! a journal entry, and the external ids of the sales, the lines and the payments. Credit notes add
-//! a request for their external ids, and money that staff have booked can add a few more.
+//! a request for their external ids. Money that staff have booked can add a few more, and so can a
+//! draft invoice with misplaced revenue.
 //!
 //! Only [`requests`] talks to Odoo. The other modules say what to ask for, and translate it.
 
@@ -12,11 +13,13 @@ use model::json::Json;
 use model::sale::{Sale, SaleStatus};
 
 use crate::failure::gone;
+use crate::options::Options;
 use crate::record::{is_draft, sale_number, state};
 use crate::session::Session;
 use crate::{lookup, rights};
 
 mod books;
+mod details;
 mod documents;
 mod domain;
 mod external_ids;
@@ -25,11 +28,12 @@ mod head;
 mod items;
 mod money;
 mod requests;
+mod taxes;
 #[cfg(test)]
 mod tests;
 
 use documents::DocumentRecords;
-pub(crate) use documents::{Document, DocumentRow};
+pub(crate) use documents::{DocumentRow, OdooDocument};
 use domain::Domain;
 use goods::Transfers;
 use head::SaleHead;
@@ -57,7 +61,7 @@ pub(crate) struct OdooSale {
     pub(crate) id: i64,
     pub(crate) record: Json,
     /// The same documents as in the sale's books.
-    pub(crate) documents: Vec<Document>,
+    pub(crate) documents: Vec<OdooDocument>,
 }
 
 /// Reads our sales with these references in full. A sale is left out only if Odoo does not have it.
@@ -80,7 +84,7 @@ pub(crate) async fn sales(
 
     let mut sales = Vec::new();
     for (head, record) in page.heads.iter().zip(&page.records) {
-        let mut odoo_sale = page.translate(head, record, session.tenant);
+        let mut odoo_sale = page.translate(head, record, session.tenant, session.options);
         let transfers = Transfers::of(record);
         let sale = &mut odoo_sale.sale;
         sale.lines = Some(transfers.lines(&details, session.tenant, &head.reference));
@@ -98,7 +102,7 @@ pub(crate) async fn sales(
 pub(crate) async fn documents(
     session: &Session<'_>,
     sale: &Json,
-) -> Result<Vec<Document>, Failure> {
+) -> Result<Vec<OdooDocument>, Failure> {
     let heads = [SaleHead::of(sale, &session.options.sales)];
     let mut found = DocumentRecords::default();
     requests::documents(session, &heads, &mut found).await?;
@@ -128,7 +132,10 @@ impl<'a> OpenBooks<'a> {
 
     pub(crate) fn sale(&self) -> OdooSale {
         let page = &self.page;
-        page.translate(&page.heads[0], &page.records[0], self.session.tenant)
+        let Session {
+            tenant, options, ..
+        } = self.session;
+        page.translate(&page.heads[0], &page.records[0], tenant, options)
     }
 
     /// Reads the sale's own record again, which lists its invoices.
@@ -140,7 +147,7 @@ impl<'a> OpenBooks<'a> {
     }
 
     pub(crate) async fn refresh_documents(&mut self) -> Result<(), Failure> {
-        requests::documents(self.session, &self.page.heads, &mut self.page.documents).await
+        self.page.read_documents(self.session).await
     }
 
     pub(crate) async fn refresh_money(&mut self) -> Result<(), Failure> {
@@ -177,7 +184,7 @@ impl Page {
             records,
             ..Page::default()
         };
-        requests::documents(session, &page.heads, &mut page.documents).await?;
+        page.read_documents(session).await?;
         page.read_money(session).await?;
 
         // An accountant sees all documents. Any other user needs this right for a complete list.
@@ -185,6 +192,24 @@ impl Page {
             rights::check_sees_all_sales(session).await?;
         }
         Ok(page)
+    }
+
+    async fn read_documents(&mut self, session: &Session<'_>) -> Result<(), Failure> {
+        requests::documents(session, &self.heads, &mut self.documents).await?;
+
+        // Only an invoice that the service is to post waits for better accounts.
+        if session.options.bookkeeping.invoice.is_none() {
+            return Ok(());
+        }
+
+        let drafts: Vec<OdooDocument> = self
+            .heads
+            .iter()
+            .flat_map(|head| self.documents.of(head, session.tenant))
+            .filter(OdooDocument::is_new_draft_of_sale)
+            .collect();
+        self.documents.better_places = requests::better_places(session, &drafts).await?;
+        Ok(())
     }
 
     async fn read_money(&mut self, session: &Session<'_>) -> Result<(), Failure> {
@@ -203,7 +228,13 @@ impl Page {
     }
 
     /// Translates one sale of the page, without the sections about its goods.
-    fn translate(&self, head: &SaleHead, record: &Json, tenant: &str) -> OdooSale {
+    fn translate(
+        &self,
+        head: &SaleHead,
+        record: &Json,
+        tenant: &str,
+        options: &Options,
+    ) -> OdooSale {
         let documents = self.documents.of(head, tenant);
         let transfers = Transfers::of(record);
         let money = self
@@ -215,7 +246,13 @@ impl Page {
             || money
                 .as_ref()
                 .is_some_and(MoneyOfSale::pays_unlinked_invoice);
-        let books = books::of(record, &transfers, &documents, has_unlinked_invoice);
+        let books = books::of(
+            record,
+            &transfers,
+            &documents,
+            has_unlinked_invoice,
+            options,
+        );
 
         let sale = Sale {
             reference: head.reference.clone(),

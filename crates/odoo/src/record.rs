@@ -101,20 +101,25 @@ pub(crate) fn ids(records: &[Json]) -> Vec<i64> {
         .collect()
 }
 
-/// The ids in a one2many or many2many field.
+/// The ids in a one2many or many2many field. A nested search returns the linked records instead.
 pub(crate) fn id_list(record: &Json, field: &str) -> Vec<i64> {
     value::records(record, field)
         .iter()
-        .filter_map(|id| value::id(id, &[]))
+        .filter_map(own_id)
         .collect()
 }
 
-/// The id in a many2one field. Odoo returns `[id, name]`, or the linked record in a nested search.
+/// The id in a many2one field. Odoo returns `[id, name]`. A nested search returns the id, or the
+/// linked record.
 pub(crate) fn linked_id(record: &Json, field: &str) -> Option<i64> {
     match record.get(field)? {
         Json::Array(id_and_name) => value::id(id_and_name.first()?, &[]),
-        linked => value::id(linked, &["id"]),
+        linked => own_id(linked),
     }
+}
+
+fn own_id(id_or_record: &Json) -> Option<i64> {
+    value::id(id_or_record, &[]).or_else(|| value::id(id_or_record, &["id"]))
 }
 
 /// The name in a many2one field.

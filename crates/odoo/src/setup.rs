@@ -17,6 +17,7 @@ mod advice;
 mod bookkeeping;
 mod fields;
 mod problems;
+mod revenue_accounts;
 
 pub(crate) use advice::advice;
 

@@ -78,13 +78,13 @@ impl Driver for TrytonDriver {
         true
     }
 
-    fn capabilities(&self) -> Capabilities {
+    fn capabilities(&self, _: &str) -> Capabilities {
         // A confirmed sale is read-only in Tryton.
         Capabilities {
-            amends: false,
             reopens: true,
-            withdraws_refunds: false,
             ships_refunded_goods: true,
+            reports_shipments: true,
+            ..Capabilities::default()
         }
     }
 
@@ -454,6 +454,9 @@ impl Gateway for Tryton {
             | MessageType::OrderCancelled
             | MessageType::OrderReopened
             | MessageType::OrderAmended
+            | MessageType::OrderHeld
+            | MessageType::OrderReleased
+            | MessageType::PaymentReversed
             | MessageType::RefundWithdrawn
             | MessageType::BookkeepingDue
             | MessageType::RefundCreated => Verification::LookupThenSend,
@@ -499,6 +502,9 @@ impl Gateway for Tryton {
             MessageType::RefundCreated => session.find_refund(delivery).await,
             MessageType::OrderReopened
             | MessageType::OrderAmended
+            | MessageType::OrderHeld
+            | MessageType::OrderReleased
+            | MessageType::PaymentReversed
             | MessageType::RefundWithdrawn
             | MessageType::BookkeepingDue => Ok(None),
             MessageType::OrderCancelled => {
@@ -534,6 +540,9 @@ impl Gateway for Tryton {
             MessageType::RefundCreated => session.refund(delivery).await,
             MessageType::OrderReopened => session.reopen(delivery).await,
             other @ (MessageType::OrderAmended
+            | MessageType::OrderHeld
+            | MessageType::OrderReleased
+            | MessageType::PaymentReversed
             | MessageType::RefundWithdrawn
             | MessageType::BookkeepingDue) => Err(unsupported(other)),
         };

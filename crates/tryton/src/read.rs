@@ -103,6 +103,7 @@ fn sale(row: &Json) -> Option<Sale> {
         dispatch: None,
         books: None,
         money: None,
+        unreported: Vec::new(),
     })
 }
 

@@ -245,7 +245,7 @@ impl ShopApi for RestClient {
                 listed
                     .as_array()?
                     .iter()
-                    .filter_map(|listed| refund::parse(listed, currency))
+                    .filter_map(|listed| refund::parse(listed, currency, &self.settings))
                     .collect(),
             )
         };

@@ -125,6 +125,12 @@ impl Notifier {
                 let order = self.get(&path, message.now).await?;
                 return Ok((path, cancellation(&order, *fulfilment)?));
             }
+            // The message was queued while the shop was still connected by a webhook.
+            Some(ShopMessage::Rejected { .. }) => {
+                return Err(Failure::Rejected(
+                    "only a webhook can be told that the ERP has rejected an order".to_owned(),
+                ));
+            }
             None => {
                 return Err(Failure::Conflict(
                     "the stored message cannot be read".to_owned(),

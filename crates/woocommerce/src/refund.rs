@@ -4,13 +4,15 @@ use connector::outcome::shortened;
 use connector::shop::{ShopRefund, ShopRefundLine};
 use model::json::Json;
 use model::money::Currency;
+use model::refund::ReturnedVia;
 use rust_decimal::Decimal;
 
 use super::read::{id, id_in, instant, list, number, text};
+use super::settings::{ManualRefunds, Settings};
 use super::totals::payable;
 
 /// Returns `None` if any part of the refund is unreadable.
-pub(super) fn parse(refund: &Json, currency: Currency) -> Option<ShopRefund> {
+pub(super) fn parse(refund: &Json, currency: Currency, settings: &Settings) -> Option<ShopRefund> {
     let mut lines = Vec::new();
     for line in ["line_items", "shipping_lines", "fee_lines"]
         .into_iter()
@@ -38,6 +40,7 @@ pub(super) fn parse(refund: &Json, currency: Currency) -> Option<ShopRefund> {
             line_id: id_in(origin, "value")?,
             qty,
             amount: amount.abs(),
+            tax: payable(-number(line, "total_tax")?, currency).clamp(Decimal::ZERO, amount.abs()),
         });
     }
     Some(ShopRefund {
@@ -51,5 +54,46 @@ pub(super) fn parse(refund: &Json, currency: Currency) -> Option<ShopRefund> {
         reason: text(refund, "reason").map(|reason| shortened(&reason)),
         refunded_at: instant(refund, "date_created_gmt"),
         lines,
+        returned_via: returned_via(refund, settings),
     })
+}
+
+/// How the money of a refund went back, or `None` if WooCommerce has called the gateway.
+///
+/// Only the API says whether it has. A refund that is known only from its order is taken for one
+/// through the gateway, because the command that records it must keep its fingerprint.
+fn returned_via(refund: &Json, settings: &Settings) -> Option<ReturnedVia> {
+    let has_called_gateway = refund.get("refunded_payment")?.as_bool()?;
+    if has_called_gateway {
+        return None;
+    }
+
+    Some(match settings.manual_refunds {
+        ManualRefunds::Ask => ReturnedVia::Unknown,
+        ManualRefunds::Dashboard => ReturnedVia::Dashboard,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_manual_refund_is_unknown_unless_a_setting_answers() {
+        const ALWAYS: &str = r#"{"manualRefunds":"dashboard"}"#;
+        const CALLED: &str = r#"{"refunded_payment":true}"#;
+        const MANUAL: &str = r#"{"refunded_payment":false}"#;
+
+        for (refund, settings, expected) in [
+            (CALLED, "{}", None),
+            (CALLED, ALWAYS, None),
+            (MANUAL, "{}", Some(ReturnedVia::Unknown)),
+            (MANUAL, ALWAYS, Some(ReturnedVia::Dashboard)),
+            ("{}", "{}", None),
+        ] {
+            let json = model::json::parse(refund.as_bytes()).unwrap();
+            let read = returned_via(&json, &Settings::parse(settings).unwrap());
+            assert_eq!(read, expected, "{refund} {settings}");
+        }
+    }
 }

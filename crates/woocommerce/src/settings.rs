@@ -38,7 +38,19 @@ pub(super) struct Settings {
     pub(super) buyer_order_number: Vec<String>,
     pub(super) house_number: Vec<String>,
     pub(super) address_details: Vec<String>,
+    pub(super) manual_refunds: ManualRefunds,
     skus: BTreeMap<String, Target>,
+}
+
+/// How the money of a refund goes back if WooCommerce has not called the gateway.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) enum ManualRefunds {
+    /// It differs, so an operator is asked.
+    #[default]
+    Ask,
+    /// Staff always return it in the payment provider's dashboard.
+    Dashboard,
 }
 
 /// The ERP's SKU in an entry of `skus`.

@@ -84,7 +84,7 @@ pub(super) fn parse(payload: &str, channel: &str, settings: &Settings) -> Result
             .collect(),
         refunds: refunds
             .iter()
-            .map(|listed| refund::parse(listed, totals.as_ref()?.currency))
+            .map(|listed| refund::parse(listed, totals.as_ref()?.currency, settings))
             .collect(),
         summary: summary(&body, &order_id, totals.as_ref()),
     };

@@ -68,6 +68,7 @@ const FREQUENT: &[Code] = &[Code::MalformedRequest, Code::InvalidParameter];
 const INVALID_COMMAND: &[Code] = &[
     Code::IdempotencyKeyMissing,
     Code::IdempotencyKeyInvalid,
+    Code::InvalidParameter,
     Code::MalformedRequest,
     Code::InvalidRequest,
 ];
@@ -358,7 +359,7 @@ fn retry_schema() -> ObjectBuilder {
 fn detail_schema() -> ObjectBuilder {
     let pointer = "A JSON Pointer (RFC 6901) to the field or the query parameter. Empty means the whole request.";
     let codes = format!(
-        "A stable code for the violated rule. For bodies: {}.",
+        "A stable code for the violated rule. In a key conflict it is Differs. For bodies: {}.",
         code::ALL.join(", ")
     );
     let fields = [

@@ -199,9 +199,20 @@ impl Schemas {
                     .additional_properties(Some(AdditionalProperties::FreeForm(true)))
                     .into()
             }
-            _ => scalar(kind, shape).default(default).into(),
+            _ => with_default(scalar(kind, shape), shape, default).into(),
         }
     }
+}
+
+/// States a field's default in its description. The keyword `default` would make the field a
+/// required one in the types that `openapi-typescript` generates.
+fn with_default(schema: ObjectBuilder, shape: Shape, default: Option<Value>) -> ObjectBuilder {
+    let Some(default) = default else {
+        return schema;
+    };
+
+    let doc = shape.doc.unwrap_or_default();
+    schema.description(Some(format!("{doc} The default is `{default}`.")))
 }
 
 /// The derived schema of a struct, to add fields to.

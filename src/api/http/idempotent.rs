@@ -17,6 +17,7 @@ use serde_json::json;
 use super::access::RequestNotes;
 use super::caller::Caller;
 use super::error::ApiError;
+use super::page::Query;
 use super::trace_id::TraceId;
 use super::{body, path, prefer};
 use crate::api::state::AppState;
@@ -31,7 +32,8 @@ use crate::telemetry::metrics::CommandOutcome;
 
 /// An authorised request for command `C`, with its `Idempotency-Key` and its body.
 ///
-/// Extraction fails in this order: 401, 429, 406, 403, a missing or invalid key (400), 415, 413.
+/// Extraction fails in this order: 401, 429, 406, 403, a missing or invalid key (400), a query
+/// parameter (400), 415, 413.
 pub struct Idempotent<C> {
     caller: Caller,
     key: IdempotencyKey,
@@ -158,6 +160,9 @@ fn idempotency_key(http: &HttpRequest) -> Result<IdempotencyKey, Problem> {
 }
 
 async fn read_request(http: &HttpRequest, payload: Payload) -> Result<CommandRequest, Problem> {
+    // No command has query parameters. If `?dryRun=true` were ignored, it would create an order.
+    Query::parse(http, &[]).validate()?;
+
     let config = &AppState::of(http).config;
     Ok(CommandRequest {
         body: body::read(http, payload, config.max_body, config.body_timeout)

@@ -171,14 +171,16 @@ impl Query {
             return query;
         };
         let names: Vec<&str> = known.iter().map(|parameter| parameter.name).collect();
+        let known_names = if names.is_empty() {
+            "This request takes no query parameters.".to_owned()
+        } else {
+            format!("The parameters are {}.", names.join(", "))
+        };
+
         // No list has 100 parameters, and each unknown one costs an allocation.
         for (name, value) in pairs.into_inner().into_iter().take(100) {
             if !names.contains(&name.as_str()) {
-                query.reject(
-                    "",
-                    "UnknownParameter",
-                    &format!("The parameters are {}.", names.join(", ")),
-                );
+                query.reject("", "UnknownParameter", &known_names);
             } else if value.is_empty() {
                 // Matching an unset variable would find nothing, and ignoring it everything.
                 query.reject(&name, "Empty", "Send a value, or omit the parameter.");

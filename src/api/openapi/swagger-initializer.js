@@ -4,21 +4,28 @@ window.onload = () => {
   const key = Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
   const orders = crypto.getRandomValues(new Uint32Array(1))[0].toString();
 
-  // Keeps the behaviour table, the Authorize button and the first endpoint on the first screen, and
-  // shows the generic errors as one line each: they all have the same schema as 400 and 409.
-  const generic = [401, 403, 406, 408, 413, 415, 429, 500, 503].map((status) => `[data-code="${status}"]`).join(",");
+  // Keeps the behaviour table, the Authorize button and the first endpoint on the first screen.
+  const documented = ".responses-table:not(.live-responses-table) tr.response";
   document.head.appendChild(document.createElement("style")).textContent = `
     .swagger-ui .info { margin: 24px 0 16px; }
     .swagger-ui .info table :is(th, td) { padding: 8px 16px 8px 0; border-bottom: 1px solid #8884; text-align: left; vertical-align: baseline; }
     .swagger-ui .info table td:first-of-type { padding-right: 16px; }
     .swagger-ui .info summary { margin: 14px 0; cursor: pointer; font-size: 14px; color: #4990e2; }
     .swagger-ui .scheme-container { padding: 12px 0; }
-    .swagger-ui .responses-table:not(.live-responses-table) :is(${generic}) .response-col_description > :not(:first-child) { display: none; }
+
+    /* A documented response shows only its description until it is clicked. The 409 keeps its
+       example, because that shows what a conflict looks like. */
+    .swagger-ui ${documented}:not([data-open]) { cursor: pointer; }
+    .swagger-ui ${documented}:not([data-open]) .response-col_status::before { content: "▸ "; }
+    .swagger-ui ${documented}:not([data-open]) :is(.headers-wrapper, .response-col_links > *) { display: none; }
+    .swagger-ui ${documented}:not([data-open], [data-code="409"]) .response-col_description > :not(:first-child) { display: none; }
 
     /* After "Execute", the response comes first and replaces the documented ones until "Clear". */
     .swagger-ui .responses-inner:has(.live-responses-table) :is(h4, .request-url, .responses-table:not(.live-responses-table)) { display: none; }
     .swagger-ui div:has(> .live-responses-table) { display: flex; flex-direction: column-reverse; gap: 16px; }
     .swagger-ui .live-responses-table thead { display: none; }`;
+
+  document.addEventListener("click", ({ target }) => target.closest(documented)?.setAttribute("data-open", ""));
 
   let executeButton;
   document.addEventListener("click", ({ target }) => (executeButton = target.closest(".btn.execute")), { capture: true });

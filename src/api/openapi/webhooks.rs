@@ -1,24 +1,39 @@
-//! The `webhooks` section of the spec: the events that the service sends to an ERP or a shop.
+//! The `webhooks` section of the spec: the events that the service sends to an ERP or a shop, and
+//! the lookup with which it asks an ERP about a sale.
 
 use model::order::Order;
+use model::payment::Reversal;
+use model::sale::report::SaleReport;
+use serde_json::Value;
 use utoipa::openapi::path::{HttpMethod, Operation, OperationBuilder, Parameter, PathsBuilder};
 use utoipa::openapi::request_body::RequestBodyBuilder;
-use utoipa::openapi::schema::{ArrayBuilder, ObjectBuilder, Type};
+use utoipa::openapi::schema::{ArrayBuilder, KnownFormat, ObjectBuilder, SchemaFormat, Type};
 use utoipa::openapi::security::SecurityRequirement;
-use utoipa::openapi::{Content, PathItem, Paths, Ref, Required, Response};
+use utoipa::openapi::{
+    Content, ContentBuilder, PathItem, Paths, Ref, Required, Response, ResponseBuilder,
+};
 
 use crate::api::annotations::headers::request_header;
-use crate::api::annotations::schemas::{Schemas, nullable_text, object, one_of, text, timestamp};
+use crate::api::annotations::schemas::{
+    Schemas, decimal_text, integer, nullable_text, object, one_of, text, timestamp,
+};
 use crate::api::refunds::{CREDITED_AMOUNT, REPAID_AMOUNT};
 use crate::body::{Body, Object};
+use crate::connectors::webhook::SALE_NOT_FOUND;
 use crate::store::order::Fulfilment;
 use crate::store::payment::Payment;
 use crate::store::refund::{Refund, RefundedLine};
 use crate::store::shipment::Shipment;
 
+mod samples;
+
 const DELIVERY: &str = "Signed according to [Standard Webhooks](https://www.standardwebhooks.com). Every attempt sends \
     the same body and `webhook-id`. After a lost response, the connection's `--unknown-outcome` option decides whether \
     the service looks the event up, resends it, or waits for an operator.";
+
+const LOOKUP: &str = "`GET <url>/<reference>`, with the reference escaped as one path segment, as in `web%2F1001`. \
+    The request is signed over an empty body. The service asks after a lost response, and, if the connection has \
+    `--reports-sales`, whenever it checks the order. Respond with `Cache-Control: no-store`.";
 
 /// What the receiver's status code means to the service.
 const RESPONSES: [(&str, &str); 6] = [
@@ -32,7 +47,7 @@ const RESPONSES: [(&str, &str); 6] = [
     ),
     (
         "409",
-        "Already processed. Do not return this for a lock or a request in progress; use 503.",
+        "Already processed. Use 422 for a change that comes too late, and 503 for a lock or a request in progress.",
     ),
     (
         "4XX",
@@ -48,58 +63,203 @@ const RESPONSES: [(&str, &str); 6] = [
 /// Every outgoing webhook, by event type.
 pub(super) fn all(schemas: &mut Schemas) -> Paths {
     let mut webhooks = PathsBuilder::new();
-    for event in erp_events(schemas).into_iter().chain(shop_events(schemas)) {
+
+    let mut events = Vec::from(erp_events(schemas));
+    events.extend(optional_erp_events(schemas));
+    events.extend(shop_events(schemas));
+    for event in events {
         webhooks = webhooks.path(
             event.kind,
             PathItem::new(HttpMethod::Post, event.into_operation()),
         );
     }
-    webhooks.build()
+
+    let lookup = PathItem::new(HttpMethod::Get, lookup(schemas));
+    webhooks.path("lookup", lookup).build()
 }
 
+/// The events that every ERP gets. `desired` is optional in these, because an event that version
+/// 0.3 queued lacks it.
 fn erp_events(schemas: &mut Schemas) -> [Event; 5] {
     let order = snapshot(schemas, "OrderSnapshot", Order::SCHEMA);
-    let earlier_refunds = ArrayBuilder::new()
-        .items(schemas.named("RefundSnapshot", |schemas| {
-            with_refund_fields(schemas, ObjectBuilder::new())
-        }))
-        .description(Some("The order's earlier refunds, without their reasons."));
+    let desired = desired_state(schemas);
+    let with_order = |body: ObjectBuilder| {
+        body.property("order", order.clone())
+            .required("order")
+            .property("desired", desired.clone())
+    };
+
     let payment = object(
         "The payment.",
         [("paymentId", text("The payment id.").into())],
     );
     let payment = schemas.add_fields(payment, Payment::SCHEMA, &["orderId"]);
-    let refund = object("The refund.", [("refundId", text("The refund id.").into())]);
-    let refund = with_refund_fields(schemas, refund);
+    let releases_hold = boolean(
+        "Present if this payment lets goods ship that have waited for it. The event then includes `order` and \
+         `desired`.",
+    );
+
     [
-        Event::new("order.created", "To the ERP: a new order", |body| {
-            body.property("order", order.clone()).required("order")
-        }),
+        Event::new("order.created", "To the ERP: a new order", with_order),
         Event::new(
             "order.replaced",
             "To the ERP: a corrected version of an order that it rejected",
-            |body| body.property("order", order.clone()).required("order"),
+            with_order,
         ),
         Event::new("order.cancelled", "To the ERP: cancel an order", |body| {
             body.property("reason", text("The reason, if the client gave one."))
+                .property("desired", desired.clone())
         }),
         Event::new("payment.received", "To the ERP: a payment", |body| {
-            let releases = ObjectBuilder::new().schema_type(Type::Boolean).description(Some(
-                "Present if this payment completes an order with `payment.holdUntilPaid`: its goods may ship now. \
-                 The event then includes `order`.",
-            ));
-            let body = body.property("payment", payment).required("payment");
-            body.property("releasesHold", releases)
+            body.property("payment", payment)
+                .required("payment")
+                .property("releasesHold", releases_hold)
                 .property("order", order.clone())
+                .property("desired", desired.clone())
         }),
         Event::new("refund.created", "To the ERP: a refund", |body| {
-            let body = body.property("refund", refund).required("refund");
-            let body = body
-                .property("earlierRefunds", earlier_refunds)
-                .required("earlierRefunds");
-            body.property("order", order.clone()).required("order")
+            with_order(with_refunds(schemas, body))
         }),
     ]
+}
+
+/// The events that an ERP gets only if its connection names them with `--accepts`.
+fn optional_erp_events(schemas: &mut Schemas) -> [Event; 6] {
+    let order = snapshot(schemas, "OrderSnapshot", Order::SCHEMA);
+    let desired = desired_state(schemas);
+    let with_order = |body: ObjectBuilder| {
+        body.property("order", order.clone())
+            .required("order")
+            .property("desired", desired.clone())
+            .required("desired")
+    };
+
+    let reversal = object(
+        "The reversal. Book it once for its `reference`.",
+        [("paymentId", text("The id of the reversed payment.").into())],
+    );
+    let reversal = schemas
+        .add_fields(reversal, Reversal::SCHEMA, &["reason"])
+        .property(
+            "paymentReference",
+            text("The `reference` of the reversed payment, if it has one."),
+        );
+
+    [
+        Event::new(
+            "order.amended",
+            "To the ERP, with `--accepts`: the order has changed. `previous` is the order before",
+            |body| {
+                let releases_hold = boolean("Whether the change lets goods ship that have waited.");
+                with_order(body)
+                    .property("previous", order.clone())
+                    .required("previous")
+                    .property("releasesHold", releases_hold)
+                    .required("releasesHold")
+            },
+        ),
+        Event::new(
+            "order.held",
+            "To the ERP, with `--accepts`: the order may not ship for now",
+            with_order,
+        ),
+        Event::new(
+            "order.released",
+            "To the ERP, with `--accepts`: the order may ship",
+            with_order,
+        ),
+        Event::new(
+            "order.reopened",
+            "To the ERP, with `--accepts`: a cancellation is taken back",
+            |body| {
+                let held = boolean("Whether the order still waits for its first payment.");
+                with_order(body).property("held", held).required("held")
+            },
+        ),
+        Event::new(
+            "refund.withdrawn",
+            "To the ERP, with `--accepts`: a refund is taken back, perhaps one that never arrived",
+            |body| with_order(with_refunds(schemas, body)),
+        ),
+        Event::new(
+            "payment.reversed",
+            "To the ERP, with `--accepts`: a payment is taken back, as by a chargeback",
+            |body| {
+                with_order(body)
+                    .property("reversal", reversal)
+                    .required("reversal")
+            },
+        ),
+    ]
+}
+
+/// The schema of [`DesiredState`](crate::connectors::DesiredState).
+fn desired_state(schemas: &mut Schemas) -> Ref {
+    let qty = decimal_text(
+        "What is to leave the warehouse in total, including what has already left. Returns do not change it.",
+    );
+    let line = object("A product line of the order.", [("qty", qty.into())])
+        .property("lineId", text("The line's id, if it has one."))
+        .property("sku", text("The line's SKU, if it has one."));
+    let lines = ArrayBuilder::new().items(line).description(Some(
+        "The order's product lines. Nothing more is to ship of a line that is not listed.",
+    ));
+
+    let tax = object(
+        "The tax at one rate.",
+        [
+            ("rate", decimal_text("The rate, in percent.").into()),
+            ("amount", decimal_text("The tax.").into()),
+        ],
+    );
+    let taxes = ArrayBuilder::new().items(tax).description(Some(
+        "The tax that `netSale` includes. Absent if the order has no tax data.",
+    ));
+    let net_sale = decimal_text(
+        "What the invoices less the credit notes must come to. Absent if the order has no total.",
+    );
+
+    let sequence = integer(
+        "Rises for each order, also across a restore of the service's database. It is below 2^53, and needs 64 bits.",
+    )
+    .format(Some(SchemaFormat::KnownFormat(KnownFormat::Int64)));
+    let cancelled = boolean(
+        "Whether the sale is to be cancelled. The figures then do not matter. If your own staff have cancelled the \
+         sale, `false` takes that back only in `order.reopened`.",
+    );
+    let may_ship = boolean("Whether goods may leave the warehouse now.");
+
+    schemas.named("DesiredState", |_| {
+        object(
+            "What the sale is to be now. Whatever the event's type, apply this and `order` only if `sequence` is \
+             higher than the last one that you have applied for the `reference`. Otherwise ignore both, and respond \
+             2xx. Book the event's money either way, once for its identity.",
+            [
+                ("sequence", sequence.into()),
+                ("cancelled", cancelled.into()),
+                ("mayShip", may_ship.into()),
+                ("lines", lines.into()),
+            ],
+        )
+        .property("netSale", net_sale)
+        .property("taxes", taxes)
+    })
+}
+
+/// Adds the refund that an event is about, and the order's other refunds.
+fn with_refunds(schemas: &mut Schemas, body: ObjectBuilder) -> ObjectBuilder {
+    let refund = object("The refund.", [("refundId", text("The refund id.").into())]);
+    let refund = with_refund_fields(schemas, refund);
+    let other_refunds = ArrayBuilder::new()
+        .items(schemas.named("RefundSnapshot", |schemas| {
+            with_refund_fields(schemas, ObjectBuilder::new())
+        }))
+        .description(Some("The order's other refunds, without their reasons."));
+
+    body.property("refund", refund)
+        .required("refund")
+        .property("earlierRefunds", other_refunds)
+        .required("earlierRefunds")
 }
 
 /// The fields of the split are optional, because an event that version 0.2 queued lacks them.
@@ -109,14 +269,20 @@ fn with_refund_fields(schemas: &mut Schemas, object: ObjectBuilder) -> ObjectBui
         "`items`, as far as they are credited. An event from before version 0.3 lacks this field, `creditedAmount` \
          and `repaidAmount`: all of it is a credit.",
     ));
+    let paid_out = decimal_text(
+        "The part of `amount` that has gone back to the customer. It is 0 for a refund before the payment. An event \
+         of version 0.3 lacks this field.",
+    );
+
     schemas
         .add_fields(object, Refund::SCHEMA, &[])
         .property("creditedAmount", CREDITED_AMOUNT())
         .property("repaidAmount", REPAID_AMOUNT())
+        .property("paidOutAmount", paid_out)
         .property("creditedItems", credited_items)
 }
 
-fn shop_events(schemas: &mut Schemas) -> [Event; 3] {
+fn shop_events(schemas: &mut Schemas) -> [Event; 4] {
     let shipment = snapshot(schemas, "ShipmentSnapshot", Shipment::SCHEMA);
     let with_shop_fields = |body: ObjectBuilder| {
         let fulfilment =
@@ -149,7 +315,68 @@ fn shop_events(schemas: &mut Schemas) -> [Event; 3] {
             "To the shop: the ERP or an operator cancelled the order",
             with_shop_fields,
         ),
+        Event::new(
+            "order.rejected",
+            "To the shop, with `shop notify --rejections`: the ERP rejected the order",
+            with_rejection_fields,
+        ),
     ]
+}
+
+fn with_rejection_fields(body: ObjectBuilder) -> ObjectBuilder {
+    let reason = "Why the ERP rejected the order. It is written for staff, and not for programs.";
+
+    body.property("externalOrderId", nullable_text("The shop's order id."))
+        .required("externalOrderId")
+        .property("reason", text(reason))
+        .required("reason")
+}
+
+/// The request with which the service asks an ERP about one sale.
+fn lookup(schemas: &mut Schemas) -> Operation {
+    let report = schemas.named("SaleReport", |schemas| {
+        schemas.input_object(SaleReport::SCHEMA)
+    });
+    let found = object("The ERP has the order.", [])
+        .property("erpReference", text("The ERP's number of the sale."))
+        .property("sale", report);
+
+    let code = "Only this code proves to a check that the sale is missing.";
+    let not_found = object("The ERP does not have the order.", [])
+        .property("code", one_of(&[SALE_NOT_FOUND], code));
+
+    let response = |meaning: &str, schema: ObjectBuilder, sample: Value| {
+        ResponseBuilder::new()
+            .description(meaning)
+            .content("application/json", with_sample(schema, Some(sample)))
+            .build()
+    };
+    let [id, timestamp, signature, _] = signature_headers();
+
+    OperationBuilder::new()
+        .operation_id(Some("lookup"))
+        .summary(Some(
+            "To the ERP: does it have an order, and how does its sale stand?",
+        ))
+        .description(Some(LOOKUP))
+        .parameters(Some([id, timestamp, signature]))
+        .security(SecurityRequirement::default())
+        .response("200", response("Found.", found, samples::sale()))
+        .response("404", response("Not found.", not_found, samples::no_sale()))
+        .build()
+}
+
+fn with_sample(schema: ObjectBuilder, sample: Option<Value>) -> Content {
+    ContentBuilder::new()
+        .schema(Some(schema))
+        .example(sample)
+        .build()
+}
+
+fn boolean(doc: &str) -> ObjectBuilder {
+    ObjectBuilder::new()
+        .schema_type(Type::Boolean)
+        .description(Some(doc))
 }
 
 /// The normalized fields of `table`, without those that the API adds in its own responses.
@@ -192,8 +419,8 @@ impl Event {
     }
 
     fn into_operation(self) -> Operation {
-        let body =
-            RequestBodyBuilder::new().content("application/json", Content::new(Some(self.body)));
+        let content = with_sample(self.body, samples::event(self.kind));
+        let body = RequestBodyBuilder::new().content("application/json", content);
         let operation = OperationBuilder::new()
             .operation_id(Some(self.kind))
             .summary(Some(self.summary))

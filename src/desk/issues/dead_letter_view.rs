@@ -1,5 +1,6 @@
 //! Dead letters as the desk shows them: with their order, and whether a retry is safe.
 
+use super::money_in_message;
 use super::retry_safety::RetrySafety;
 use crate::connectors::{Gateways, Verification};
 use crate::db::{self, Db, DbError};
@@ -23,6 +24,8 @@ pub struct DeadLetterView {
     pub safety: RetrySafety,
     /// Equal for the issues that one repair is likely to end.
     pub cause: String,
+    /// The payment, reversal or refund that an operator has to look for in the ERP.
+    pub money: Option<String>,
 }
 
 /// Builds the views of dead letters. Makes no network call: a gateway declares how it resolves
@@ -50,15 +53,19 @@ pub fn read(
         match kind {
             Kind::Erp(message_type) => Some(gateway.as_ref()?.verification(message_type)),
             Kind::Mail => None,
-            Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp => Some(
+            Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp | Kind::RejectedByErp => Some(
                 ToShop::open(gateways, connection(Destination::shop(channel)?)?)
                     .ok()?
                     .verification_of(kind),
             ),
         }
     };
-    let view = |dead_letter: DeadLetter| {
-        let order = orders.get(&dead_letter.order_id)?.clone();
+
+    let mut views = Vec::new();
+    for dead_letter in found {
+        let Some(order) = orders.get(&dead_letter.order_id).cloned() else {
+            continue;
+        };
         let safety = RetrySafety::of(
             &dead_letter,
             order.status,
@@ -68,15 +75,22 @@ pub fn read(
             &order,
             matches!(dead_letter.kind, Kind::Erp(_)) && safety.may_have_arrived(),
         );
-        Some(DeadLetterView {
+        let money = if safety.needs_confirmation() {
+            money_in_message::describe(db, tenant_id, &dead_letter)?
+        } else {
+            None
+        };
+
+        views.push(DeadLetterView {
             cause: cause(&dead_letter),
+            money,
             dead_letter,
             order,
             links,
             safety,
-        })
-    };
-    Ok(found.into_iter().filter_map(view).collect())
+        });
+    }
+    Ok(views)
 }
 
 /// The missing mapping, or else the error message without its numbers, which differ between orders.
@@ -122,7 +136,18 @@ impl DeadLetterView {
     /// What to do, without the words of the remote system.
     pub fn advice(&self) -> String {
         if self.safety == RetrySafety::OrderFirst && !self.waits_for_order() {
-            return "Its order was closed, so it is not sent. Return the money, or book it by hand.".to_owned();
+            let next_step = match self.dead_letter.kind {
+                Kind::Erp(message_type) if message_type.is_change() => "Abandon it.",
+                _ => "Return the money, or book it by hand.",
+            };
+            return format!("Its order was closed, so it is not sent. {next_step}");
+        }
+        if let Some(money) = &self.money {
+            return format!(
+                "{} Look for {money} in {}.",
+                self.safety.text(),
+                self.receiver()
+            );
         }
         match &self.dead_letter.unmapped {
             Some(source) => format!(
@@ -171,7 +196,9 @@ impl DeadLetterView {
             Kind::Erp(_) if self.dead_letter.destination_changed => "the previous ERP",
             Kind::Erp(_) => "the ERP",
             Kind::Mail => "the mail server's log",
-            Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp => "the shop",
+            Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp | Kind::RejectedByErp => {
+                "the shop"
+            }
         }
     }
 }

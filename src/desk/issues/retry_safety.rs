@@ -1,6 +1,6 @@
 //! Whether a retry is safe: the advice shown beside every retry button.
 
-use crate::connectors::{MessageType, Verification};
+use crate::connectors::Verification;
 use crate::desk::badge::{Badge, Tone};
 use crate::issues::dead_letters::DeadLetter;
 use crate::outbox::Kind;
@@ -10,7 +10,7 @@ use crate::store::order::Status;
 /// What a retry would do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RetrySafety {
-    /// A payment or refund is blocked until its order is resolved.
+    /// A payment, a refund or a change is blocked until its order is resolved.
     OrderFirst,
     /// The remote system has a different record under this reference, or blocks the next step.
     Conflict,
@@ -34,22 +34,26 @@ impl RetrySafety {
     /// is no gateway, as for mail.
     #[must_use]
     pub fn of(dead_letter: &DeadLetter, order: Status, how: Option<Verification>) -> RetrySafety {
-        let is_payment = matches!(
-            dead_letter.kind,
-            Kind::Erp(MessageType::PaymentReceived | MessageType::RefundCreated)
-        );
-        if is_payment && matches!(order, Status::Accepted | Status::Rejected) {
+        let follows_export = match dead_letter.kind {
+            Kind::Erp(message_type) => message_type.is_money() || message_type.is_change(),
+            _ => false,
+        };
+        if follows_export && matches!(order, Status::Accepted | Status::Rejected) {
             return RetrySafety::OrderFirst;
         }
         let is_unknown = dead_letter.unknown_since.is_some();
         match (dead_letter.last_outcome, how) {
-            (_, Some(Verification::Manual) | None) if is_unknown => RetrySafety::CheckManually,
+            (_, Some(Verification::Manual | Verification::LookupIfListed) | None) if is_unknown => {
+                RetrySafety::CheckManually
+            }
             _ if is_unknown && dead_letter.destination_changed => RetrySafety::CheckManually,
             (Some(Outcome::Conflict), _) if dead_letter.unmapped.is_some() => {
                 RetrySafety::NeedsMapping
             }
             (Some(Outcome::Conflict), _) => RetrySafety::Conflict,
-            (_, Some(Verification::Resend)) if is_unknown => RetrySafety::Deduplicated,
+            (_, Some(Verification::Resend | Verification::ResendState)) if is_unknown => {
+                RetrySafety::Deduplicated
+            }
             _ if is_unknown => RetrySafety::LookupFirst,
             (Some(Outcome::Rejected), _) => RetrySafety::Rejected,
             _ => RetrySafety::Absent,

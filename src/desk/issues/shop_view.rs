@@ -8,7 +8,7 @@ use crate::desk::display::DisplayTime;
 use crate::desk::links::{Links, Sites, order_path};
 use crate::desk::queries::{self, Entry};
 use crate::id::{OrderId, TenantId};
-use crate::issues::{Issue, IssueCode, ShopIssues};
+use crate::issues::{Choice, Issue, IssueCode, ShopIssues};
 use crate::order::verdicts::{self, Checking};
 
 /// The open issues of one order of a shop, or one issue of the shop itself.
@@ -70,6 +70,7 @@ impl ShopIssuesView {
         let has_shop_order = external_id.is_some() && sites.shop(&open.channel).is_some();
         let is_of_inbox =
             has_shop_order && open.issues.iter().any(|issue| issue.code.is_of_inbox());
+        let is_of_connection = open.code() == IssueCode::SettingMissing;
         let number = summary.number.or(order.map(|order| order.number.clone()));
         ShopIssuesView {
             number: number
@@ -84,7 +85,7 @@ impl ShopIssuesView {
                 .or(order.map(|order| order.total.clone()))
                 .unwrap_or_default(),
             links,
-            allows_recheck: is_of_inbox || (is_checked && order.is_some()),
+            allows_recheck: is_of_inbox || is_of_connection || (is_checked && order.is_some()),
             open,
         }
     }
@@ -120,9 +121,20 @@ impl ShopIssuesView {
             .all(|issue| issue.code.is_difference())
     }
 
+    /// Its questions, each of which has a button for each answer.
+    pub fn questions(&self) -> Vec<&Issue> {
+        self.open.questions().collect()
+    }
+
+    /// Whether it has an issue that *Done* closes: one that is neither a difference nor a question.
+    pub fn allows_done(&self) -> bool {
+        let mut codes = self.open.issues.iter().map(|issue| issue.code);
+        codes.any(|code| !code.is_difference() && !code.is_question())
+    }
+
     /// Whether closing it would let an underpaid order ship.
     pub fn is_unpaid(&self) -> bool {
-        self.has(IssueCode::PaymentDue)
+        self.has(IssueCode::PaymentDue) || self.has(IssueCode::PaymentReversed)
     }
 
     /// The path and the label of the form that records the money which an issue asks for.
@@ -130,6 +142,9 @@ impl ShopIssuesView {
         let path = format!("{}#money", order_path(self.open.order_id.as_ref()?));
         if self.is_unpaid() {
             return Some((path, "Record a further payment"));
+        }
+        if offers_reversal(&self.open) {
+            return Some((path, "Record a chargeback"));
         }
         self.has(IssueCode::PaidNotRefunded)
             .then_some((path, "Record money returned outside the shop"))
@@ -139,21 +154,23 @@ impl ShopIssuesView {
         self.open.issues.iter().any(|issue| issue.code == code)
     }
 
-    /// The text of each issue. Changed values are left to [`ShopIssuesView::changes`].
-    pub fn texts(&self) -> Vec<String> {
-        let text = |issue: &Issue| {
-            if issue.params.changes.is_empty() {
-                issue.main_text()
+    /// The text of each issue, with its choices. Changed values are left to
+    /// [`ShopIssuesView::changes`].
+    pub fn texts(&self) -> Vec<(String, Vec<Choice>)> {
+        let mut texts = Vec::new();
+
+        for issue in &self.open.issues {
+            let text = if issue.params.changes.is_empty() {
+                issue.statement()
             } else {
-                issue.clone().value("see the table").main_text()
+                issue.clone().value("see the table").statement()
+            };
+            if !text.is_empty() {
+                texts.push((text, issue.offered_choices()));
             }
-        };
-        self.open
-            .issues
-            .iter()
-            .map(text)
-            .filter(|text| !text.is_empty())
-            .collect()
+        }
+
+        texts
     }
 
     /// The errors and commands that go with the issues.
@@ -176,6 +193,16 @@ impl ShopIssuesView {
     }
 }
 
+/// Whether an order's issues suggest that a payment may have been taken back: the shop has put the
+/// order on hold, or calls its payment failed. Only the issues of a paid order have an amount.
+pub fn offers_reversal(open: &ShopIssues) -> bool {
+    open.issues.iter().any(|issue| match issue.code {
+        IssueCode::PaymentInDoubt => true,
+        IssueCode::PaymentFailed | IssueCode::GoodsStopped => issue.params.amount.is_some(),
+        _ => false,
+    })
+}
+
 fn label(OrderChange { field, line, .. }: &OrderChange) -> String {
     let name = match field {
         ChangedField::Quantity => "Quantity",
@@ -192,6 +219,7 @@ fn label(OrderChange { field, line, .. }: &OrderChange) -> String {
         ChangedField::Note => "Customer's note",
         ChangedField::Hold => "Payment method",
         ChangedField::CreditNote => "Credit note",
+        ChangedField::Payout => "Payout",
     };
     if line.is_empty() {
         name.to_owned()
@@ -226,12 +254,15 @@ fn topic(code: IssueCode) -> &'static str {
         | C::ReopenWaiting
         | C::CancelRejected
         | C::CancelledAfterShipping
+        | C::CancelledInErp
         | C::ReopenedInErp => "The shop and the ERP disagree about a cancellation",
         C::PaymentFailed
         | C::PaymentAwaitingOrder
         | C::PaymentAwaitingRefund
         | C::PaymentMismatch
         | C::PaymentDue
+        | C::PaymentReversed
+        | C::PaymentInDoubt
         | C::PaymentNotSent => "A payment needs attention",
         C::RefundedGoodsOpen
         | C::RefundedButShipped
@@ -243,16 +274,24 @@ fn topic(code: IssueCode) -> &'static str {
         | C::RefundMissing
         | C::RefundDeleted
         | C::PayoutStopped
+        | C::RefundMayBeReversal
+        | C::RefundNotReturned
+        | C::RefundReturnUnknown
         | C::PaidNotRefunded => "A refund needs attention",
-        C::SaleMissing | C::NetSaleDiffers | C::PaymentDiffers => "The books differ",
+        C::SaleMissing | C::NetSaleDiffers | C::TaxDiffers | C::PaymentDiffers => {
+            "The books differ"
+        }
+        C::SettingMissing => "The ERP connection lacks a setting",
         C::InvoicingIncomplete | C::InvoiceMissing => "An invoice needs attention",
         C::DeliveryDiffers
         | C::ShipmentMissing
         | C::ExcessDelivery
         | C::ShortDelivery
+        | C::RefundedGoodsUnclear
         | C::GoodsReturned
         | C::GoodsStopped
         | C::ParcelNotRecorded => "A delivery needs attention",
+        C::ReportInvalid => "The ERP's report cannot be used",
         C::StockUnknown | C::StockRejected => "Some stock is not synced",
     }
 }

@@ -48,7 +48,7 @@ impl Outcome {
                 Outcome::NotDelivered
             }
             Err(Failure::Unavailable { .. } | Failure::StaleLookup) => Outcome::Unavailable,
-            Err(Failure::Unknown(_)) => Outcome::Unknown,
+            Err(Failure::Unknown(_) | Failure::NotListed) => Outcome::Unknown,
         }
     }
 }

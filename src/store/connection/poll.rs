@@ -23,7 +23,7 @@ const REWIND: Duration = Duration::from_hours(14 * 24);
 /// A poll that is scheduled more than two intervals ahead is due, too: the clock has jumped back
 /// since it was scheduled.
 #[diesel::dsl::auto_type(no_type_alias)]
-fn is_due(now: Timestamp) -> _ {
+pub(super) fn is_due(now: Timestamp) -> _ {
     let too_far: Timestamp = now + 2 * INTERVAL;
     next_poll_at
         .is_null()

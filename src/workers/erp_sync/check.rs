@@ -12,27 +12,23 @@ use model::payment::Payment;
 use model::sale::Sale;
 
 use super::plan::{self, SaleFacts};
+use super::schedule::{self, DAILY, SOON, Watch};
 use crate::connectors::bookkeeping::Bookkeeping;
 use crate::connectors::{self, Notice};
 use crate::db::{self, Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::idempotency::Retention;
-use crate::issues::{self, Issue, IssueCode, IssueList, of_erp};
+use crate::issues::{self, Issue, IssueCode, IssueList, of_connection, of_erp};
 use crate::order::bookkeeping::{self, BookkeepingProgress, ComparedOrder, RecordingTimes};
 use crate::order::lifecycle::{self, ErpBacklog, Sender};
 use crate::order::{differences, ledger};
 use crate::store::connection::{self, Connection, Destination};
 use crate::store::order::{self, OrderRow};
-use crate::store::order_check::{self, Check, RECENT, Verdict};
+use crate::store::order_check::queue::{self, DueCheck};
+use crate::store::order_check::{self, Check, RECENT, STAFF, Verdict};
 use crate::store::payment;
 use crate::store::shipment::{self, ShipmentRow};
 use crate::store::shop::OrderKey;
-
-/// The daily pass finds what the ERP does not report as a change, such as a deleted sale.
-const DAILY: Duration = Duration::from_hours(24);
-
-/// The longest wait of an order that differs, or whose messages are open.
-const SOON: Duration = Duration::from_mins(15);
 
 /// What we had stored about a sale, just after reading it.
 pub struct Ours {
@@ -217,11 +213,16 @@ impl Ours {
                 return Ok(());
             }
 
-            self.store_parcel_issues(db, tenant_id, &order, parcels)?;
+            self.store_issues_of_read(db, tenant_id, &order, parcels)?;
 
             // `None` means that the order is changing, and has no verdict until its next check.
+            let mut progress = BookkeepingProgress::Waiting;
             let verdict = match &comparison {
-                Some(comparison) => self.review(db, tenant_id, &order, comparison, retention)?,
+                Some(comparison) => {
+                    let review = self.review(db, tenant_id, &order, comparison, retention)?;
+                    progress = review.progress;
+                    review.verdict
+                }
                 None if order.version == self.row.version => Some(Verdict::NotChecked),
                 None => None,
             };
@@ -234,15 +235,40 @@ impl Ours {
                 check.checked_at = Some(self.read_at);
             }
             check.verdict = verdict.unwrap_or(Verdict::NotChecked);
-            check.due_at = match verdict {
-                Some(_) => self.next_check(&check, now),
-                None => Some(now),
+            if verdict.is_none() || self.was_read_too_early(db, erp, &order, now)? {
+                // A requested check keeps its place at the head of the queue.
+                check.due_at = Some(now);
+            } else {
+                check.due_at = self.next_check(erp, &check, now);
+                queue::end_request(db, tenant_id, &order.order_id, self.read_at)?;
+            }
+
+            let BookkeepingProgress::Done(left_for_staff) = progress else {
+                return order_check::save(db, tenant_id, &order, &check);
             };
-            order_check::save(db, tenant_id, &order, &check)
+            save_with_wait(db, erp, &order, check, &left_for_staff)
         })
     }
 
-    fn store_parcel_issues(
+    /// Whether messages were on their way when the sale was requested, and have all ended since.
+    /// Their end has made the check due, and this result must not undo that.
+    fn was_read_too_early(
+        &self,
+        db: &mut Db,
+        erp: &Connection,
+        order: &OrderRow,
+        now: Timestamp,
+    ) -> Result<bool, DbError> {
+        // An ERP that is polled lists the sale as changed.
+        if self.backlog != ErpBacklog::Pending || connectors::is_polled(erp) {
+            return Ok(false);
+        }
+
+        Ok(lifecycle::backlog(db, &erp.tenant_id, order, now)? != ErpBacklog::Pending)
+    }
+
+    /// Raises the issues about parcels, and ends those that this read has shown to be over.
+    fn store_issues_of_read(
         &self,
         db: &mut Db,
         tenant_id: &TenantId,
@@ -258,11 +284,11 @@ impl Ours {
 
         of_erp::update(db, tenant_id, order, |issues| {
             issues.replace(ended_codes, parcels);
+            issues.set(IssueCode::ReportInvalid, None);
         })
     }
 
-    /// Advances the bookkeeping of a locked order, and raises and ends its issues. Returns the
-    /// verdict, or `None` if the order has changed since it was loaded, or its sale is about to.
+    /// Advances the bookkeeping of a locked order, and raises and ends its issues.
     fn review(
         &self,
         db: &mut Db,
@@ -270,7 +296,7 @@ impl Ours {
         order: &OrderRow,
         comparison: &Comparison,
         retention: Retention,
-    ) -> Result<Option<Verdict>, DbError> {
+    ) -> Result<Review, DbError> {
         let ledger = &ledger::load(db, tenant_id, order)?;
         let capabilities = connectors::capabilities(db, tenant_id)?;
         let has_order_changed = order.version != self.row.version;
@@ -319,20 +345,35 @@ impl Ours {
             warn_warehouse(db, tenant_id, order, ledger)?;
         }
 
-        if has_order_changed || progress == BookkeepingProgress::Queued {
-            return Ok(None);
-        }
-        Ok(Some(verdict))
+        let is_about_to_change = has_order_changed || progress == BookkeepingProgress::Queued;
+        Ok(Review {
+            verdict: (!is_about_to_change).then_some(verdict),
+            progress,
+        })
     }
 
     /// When to read the sale again, even if the ERP reports no change. `None` means never.
-    fn next_check(&self, check: &Check, now: Timestamp) -> Option<Timestamp> {
-        let unchanged_for = (now - self.row.updated_at).to_std().unwrap_or_default();
-        if check.verdict == Verdict::Differs || self.backlog != ErpBacklog::Empty {
+    fn next_check(&self, erp: &Connection, check: &Check, now: Timestamp) -> Option<Timestamp> {
+        let unchanged_for = time_since(self.row.updated_at, now);
+        let has_problem = check.verdict == Verdict::Differs || self.backlog != ErpBacklog::Empty;
+
+        if !connectors::is_polled(erp) {
+            let watch = if has_problem {
+                Watch::Problem
+            } else if self.expects_shipment() {
+                Watch::OpenGoods
+            } else {
+                Watch::Nothing
+            };
+            return schedule::wait(watch, unchanged_for).map(|wait| now + wait);
+        }
+
+        if has_problem {
             return Some(now + unchanged_for.min(SOON));
         }
 
-        // The ERP does not report the deletion of a draft, which can wait until the quarter ends.
+        // The daily pass finds what the ERP does not list as a change, such as a deleted sale. It also
+        // finds a deleted draft, and a draft can wait until the quarter ends.
         let books = check.comparison.iter().flat_map(|last| &last.books);
         let has_draft = books
             .flat_map(|books| &books.documents)
@@ -343,6 +384,130 @@ impl Ours {
 
         None
     }
+
+    /// Whether goods have yet to ship, and the sale would show that they have.
+    fn expects_shipment(&self) -> bool {
+        let ledger = &self.facts.ledger;
+        let shows_goods = self
+            .sale
+            .as_ref()
+            .is_some_and(|sale| sale.shipments.is_some() || sale.lines.is_some());
+        let is_open = !ledger.has_shipped() && !ledger.balance().is_fully_refunded();
+
+        shows_goods && is_open && ledger.state().is_in_erp()
+    }
+}
+
+/// Why the check of an order has had no result.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Unchecked {
+    /// The ERP has responded, and has not described the sale.
+    NotReported,
+    /// The ERP's report cannot be used, for this reason.
+    Invalid(String),
+    /// The request has failed, or the service has.
+    Failed,
+}
+
+/// Stores that the check which began at `read_at` has had no result. The order has no verdict until
+/// its next check, and keeps its figures and the issues about them.
+pub(super) fn store_unchecked(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    due: &DueCheck,
+    read_at: Timestamp,
+    why: &Unchecked,
+) -> Result<(), DbError> {
+    let order_id = &due.order_id;
+
+    db.transaction(db::LOCK_WAIT, |db| {
+        let Some(order) = order::lock(db, tenant_id, order_id)? else {
+            return Ok(());
+        };
+        let now = db.now()?;
+        let waiting = queue::waiting(db, tenant_id, order_id)?;
+
+        let (wait, failing_since) = if *why == Unchecked::NotReported {
+            let unchanged_for = time_since(order.updated_at, now);
+            (schedule::wait(Watch::Nothing, unchanged_for), None)
+        } else {
+            let since = waiting.failing_since.unwrap_or(now);
+            let wait = schedule::wait_after_failure(time_since(since, now));
+            (Some(wait), Some(since))
+        };
+
+        // A message has arrived since the check was taken from the queue.
+        let is_due_again = waiting.due_at != due.due_at;
+        let due_at = if is_due_again {
+            waiting.due_at
+        } else {
+            wait.map(|wait| now + wait)
+        };
+
+        queue::postpone(db, tenant_id, order_id, due_at, failing_since)?;
+        queue::end_request(db, tenant_id, order_id, read_at)?;
+
+        let invalid_report = match why {
+            Unchecked::Failed => return Ok(()),
+            Unchecked::NotReported => None,
+            Unchecked::Invalid(detail) => Some(Issue::new(IssueCode::ReportInvalid).detail(detail)),
+        };
+        of_erp::update(db, tenant_id, &order, |issues| {
+            issues.set(IssueCode::ReportInvalid, invalid_report);
+        })
+    })
+}
+
+/// Zero if the clock was put back.
+fn time_since(earlier: Timestamp, now: Timestamp) -> Duration {
+    (now - earlier).to_std().unwrap_or_default()
+}
+
+/// What has come of comparing a locked order.
+struct Review {
+    /// `None` if the order has changed since it was loaded, or its sale is about to.
+    verdict: Option<Verdict>,
+    progress: BookkeepingProgress,
+}
+
+/// Stores the check of an order for which the service has nothing more to book, together with what
+/// its invoicing waits for. Raises and ends the connection's issue about a missing setting.
+fn save_with_wait(
+    db: &mut Db,
+    erp: &Connection,
+    order: &OrderRow,
+    mut check: Check,
+    left_for_staff: &[Issue],
+) -> Result<(), DbError> {
+    let tenant_id = &erp.tenant_id;
+    let find = |code| left_for_staff.iter().find(|issue| issue.code == code);
+    let missing_setting = find(IssueCode::SettingMissing);
+
+    let waited_for = check.invoicing_waits_for.take();
+    check.invoicing_waits_for = match missing_setting {
+        Some(issue) => Some(issue.subject.clone()),
+        None => find(IssueCode::InvoicingIncomplete).map(|_| STAFF.to_owned()),
+    };
+    let has_wait_changed = waited_for != check.invoicing_waits_for;
+
+    // The sale was read with the settings that the poll began with.
+    if check.invoicing_waits_for.is_some() && have_settings_changed(db, erp)? {
+        check.due_at = Some(db.now()?);
+    }
+    order_check::save(db, tenant_id, order, &check)?;
+
+    if let Some(issue) = missing_setting {
+        of_connection::raise(db, tenant_id, issue, has_wait_changed)?;
+    }
+    if has_wait_changed && let Some(subject) = waited_for {
+        of_connection::end_unless_awaited(db, tenant_id, &subject)?;
+    }
+    Ok(())
+}
+
+fn have_settings_changed(db: &mut Db, erp: &Connection) -> Result<bool, DbError> {
+    let current = connection::find(db, &erp.tenant_id, Destination::Erp)?;
+    Ok(current.is_some_and(|now| now.options != erp.options || now.mappings != erp.mappings))
 }
 
 /// What the service books of an order. That is nothing if the connection has no `bookkeeping`.
@@ -438,6 +603,6 @@ fn warn_warehouse(
         releases_hold: false,
     };
 
-    sender.enqueue(db, row, amendment)?;
+    sender.enqueue(db, row, amendment, ledger)?;
     Ok(())
 }

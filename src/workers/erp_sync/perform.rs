@@ -214,6 +214,11 @@ impl Performer<'_> {
             return Ok(None);
         }
 
+        // A client has changed the shipment since the sale was read. The next read decides.
+        if known.updated_at > ours.read_at {
+            return Ok(None);
+        }
+
         // The time of the last change gives a new key to a tracking number that was reverted.
         let changed = known.updated_at.and_utc().timestamp_micros();
         let name = format!("{}:{number}:{changed}", known.order_id);

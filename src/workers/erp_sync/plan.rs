@@ -9,13 +9,13 @@ use model::comparison::{
 };
 use model::ledger::{Fulfilment, Ledger, LedgerEvent, Returns, StateEvent};
 use model::order::OrderLine;
-use model::sale::{MatchedLine, Sale, SaleLine, SaleShipment};
+use model::sale::{MatchedLine, Sale, SaleLine, SaleShipment, Unreported};
 use rust_decimal::Decimal;
 
 use crate::connectors::mapping::Mappings;
 use crate::id::OrderId;
 use crate::issues::{Issue, IssueCode};
-use crate::store::shipment::{Shipment, ShippedLine, Tracking};
+use crate::store::shipment::{self, Shipment, ShippedLine, Tracking};
 
 /// An order accepts no more shipments than this.
 const MAX_SHIPMENTS: usize = 100;
@@ -77,6 +77,11 @@ pub enum Action {
 #[must_use]
 pub fn plan(sale: &Sale, facts: &SaleFacts) -> Vec<Action> {
     let product_codes = facts.product_codes();
+
+    let mut sale = sale.clone();
+    sale.infer_finish(&facts.ledger, &product_codes);
+    let sale = &sale;
+
     let mut planner = Planner {
         sale,
         facts,
@@ -168,7 +173,7 @@ impl Planner<'_> {
     /// Records a parcel, or its new tracking data. A parcel with very many tracking numbers becomes
     /// several shipments. Returns the names of those for which the order has no room.
     fn record_parcel(&mut self, parcel: Parcel<'_>) -> Vec<String> {
-        let parts = parcel.shipment.shipments();
+        let parts = self.under_own_number(parcel.shipment).shipments();
         let count = parts.len();
 
         let mut left_out = Vec::new();
@@ -181,6 +186,9 @@ impl Planner<'_> {
 
             let recorded = self.ledger.shipments();
             if let Some(known) = recorded.iter().find(|one| one.external_shipment_id == name) {
+                if self.sale.lacks(Unreported::RemovedTracking) {
+                    tracking = tracking.or_that_of(known);
+                }
                 if known.clone().with_tracking(tracking.clone()) != *known {
                     self.actions.push(Action::Track(name, tracking));
                 }
@@ -214,9 +222,94 @@ impl Planner<'_> {
         left_out
     }
 
+    /// The shipment with the number under which it is recorded, or is to be.
+    ///
+    /// The parcel `WH/OUT/7` leaves with a mug, and the ERP is restored from a backup. It then gives
+    /// that number to a parcel with a book. The second parcel is recorded as `WH/OUT/7 #2`.
+    fn under_own_number(&self, shipment: &SaleShipment) -> SaleShipment {
+        let mut newest_use = shipment.clone();
+        let Some(mut recorded) = self.recorded(&newest_use) else {
+            return newest_use;
+        };
+
+        let mut uses = 1;
+        loop {
+            uses += 1;
+            let mut next_use = shipment.clone();
+            next_use.number = format!("{} #{uses}", shipment.number);
+            next_use.id.0 = format!("{} #{uses}", shipment.id.0);
+
+            match self.recorded(&next_use) {
+                Some(newer) => (newest_use, recorded) = (next_use, newer),
+                None if self.is_other_parcel(shipment, recorded) => return next_use,
+                None => return newest_use,
+            }
+        }
+    }
+
+    /// The recorded shipment that has the number of this one.
+    fn recorded(&self, shipment: &SaleShipment) -> Option<&Shipment> {
+        let (name, _) = shipment.shipments().into_iter().next()?;
+        let mut recorded = self.ledger.shipments().iter();
+        recorded.find(|one| one.external_shipment_id == name)
+    }
+
+    /// Whether the ERP's `shipment` is another parcel than the `recorded` one with its number.
+    ///
+    /// A later date alone does not show that: staff enter a lost parcel again by validating its
+    /// delivery order once more. Nor does another tracking number alone, which staff can correct.
+    fn is_other_parcel(&self, shipment: &SaleShipment, recorded: &Shipment) -> bool {
+        // Such an ERP shares its shipments with a client, which may describe them differently.
+        let has_all_movements = self.sale.returns.is_some();
+        if !has_all_movements {
+            return false;
+        }
+
+        let mut has_more_goods = false;
+        let mut lacks_goods = false;
+        for MatchedLine { ordered, sold } in &self.lines {
+            let (Some(line_id), Some(sold)) = (&ordered.line_id, sold) else {
+                continue;
+            };
+            if sold.is_service || sold.is_kit() || !sold.has_exact_unit(ordered) {
+                continue;
+            }
+
+            let items = recorded
+                .items
+                .iter()
+                .filter(|item| item.line_id == *line_id);
+            let recorded_qty: Decimal = items.map(|item| item.qty).sum();
+            let qty = sold.shipped_in(&shipment.id, ordered);
+            let is_unrecorded =
+                sold.shipped_in_all(ordered) > self.ledger.goods_of(ordered).shipped;
+
+            has_more_goods |= qty > recorded_qty && is_unrecorded;
+            lacks_goods |= qty < recorded_qty;
+        }
+        if has_more_goods && lacks_goods {
+            return true;
+        }
+
+        let has_left_later = recorded
+            .shipped_at
+            .is_some_and(|recorded_at| shipment.shipped_at > Some(recorded_at));
+        let has_other_label = recorded.tracking_number.as_ref().is_some_and(|recorded| {
+            let numbers = &shipment.tracking_numbers;
+            !numbers.is_empty() && !numbers.iter().any(|number| recorded.contains(number))
+        });
+
+        has_left_later && (has_more_goods || lacks_goods || has_other_label)
+    }
+
     /// The ordered quantities in a parcel, each up to what is unshipped. A line without an id cannot
     /// be listed.
     fn items_of(&self, parcel: Parcel<'_>) -> Vec<ShippedLine> {
+        // Without any quantities, the parcel that finishes the order holds all that is open.
+        if self.sale.lines.is_none() && parcel.is_final {
+            return shipment::open_items(&self.ledger);
+        }
+
         let mut items = Vec::new();
 
         for MatchedLine { ordered, sold } in &self.lines {
@@ -309,9 +402,9 @@ impl Planner<'_> {
         items
     }
 
-    /// Cancels the order if staff have cancelled its sale, unless the customer has goods.
+    /// Cancels the order if staff have cancelled its sale, unless the customer may have goods.
     fn follow_cancellation(&mut self) {
-        if !self.sale.is_cancelled() || self.sale.customer_has_goods() {
+        if !self.sale.is_cancelled() || !self.sale.rules_out_goods(&self.ledger) {
             return;
         }
 
@@ -339,9 +432,13 @@ impl Planner<'_> {
             return;
         }
 
+        // This ERP posts its shipments instead of listing them, and may be about to post the last.
+        if sale.shipments.is_none() && !self.ledger.shipments().is_empty() {
+            return;
+        }
+
         // Staff have dropped all the goods. That is a difference, and the order has not shipped.
-        let has_shipments = sale.shipments.iter().flatten().next().is_some();
-        if !has_shipments && self.is_short() {
+        if !sale.has_shipped_goods() && self.is_short() {
             return;
         }
 

@@ -28,6 +28,7 @@ mod import;
 mod lifecycle;
 mod payment;
 mod reading;
+mod refund_taxes;
 mod refunds;
 mod reopen;
 #[cfg(test)]

@@ -23,7 +23,7 @@ use crate::commands::fulfil_order::FulfilOrder;
 use crate::commands::hold_order::HoldOrder;
 use crate::commands::put_order::PutOrder;
 use crate::commands::reopen_order::ReopenOrder;
-use crate::commands::withdraw_refund::WithdrawRefund;
+use crate::commands::withdraw_refund::WithdrawShopRefund;
 use crate::commands::{Command, CommandRequest};
 use crate::connectors;
 use crate::db::{self, Db, DbError, Timestamp};
@@ -443,7 +443,7 @@ impl EventJob<'_> {
                     .await
             }
             InboxCommand::WithdrawRefund(_) => {
-                self.submit_as::<WithdrawRefund>(command, of_order(request, None))
+                self.submit_as::<WithdrawShopRefund>(command, of_order(request, None))
                     .await
             }
         }
@@ -635,6 +635,10 @@ impl EventJob<'_> {
 }
 
 /// What the processing of an event does with a plan.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a task is matched as soon as it is made, and never stored"
+)]
 enum NextTask {
     /// Perform this action, and then plan again.
     Perform(InboxAction),

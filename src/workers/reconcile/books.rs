@@ -9,10 +9,10 @@ use model::sale::Sale;
 use super::local::Order;
 use super::lost_money::LostMoney;
 use super::{ReconcileError, Reconciler};
-use crate::connectors;
+use crate::connectors::{self, Failure, Report, ReportRequest};
 use crate::issues::Issue;
 use crate::order::differences;
-use crate::store::connection::{self, Destination};
+use crate::store::connection::{self, Connection, Destination};
 use crate::store::order_check::Verdict;
 use crate::workers::erp_sync::check::Ours;
 use crate::workers::erp_sync::plan;
@@ -40,6 +40,14 @@ impl Reconciler {
             return Ok(found);
         };
 
+        if !connectors::is_polled(&erp) {
+            for order in orders {
+                let compared = self.compare_report(&erp, &order.reference).await?;
+                found.extend(compared.map(|compared| (order.reference.clone(), compared)));
+            }
+            return Ok(found);
+        }
+
         let references: Vec<String> = orders.iter().map(|order| order.reference.clone()).collect();
         for references in references.chunks(PAGE) {
             let read_at = self.with_db(|db, _, _| db.now()).await?;
@@ -56,6 +64,40 @@ impl Reconciler {
         }
 
         Ok(found)
+    }
+
+    /// Asks the ERP about one sale. `None` if the ERP describes none.
+    async fn compare_report(
+        &self,
+        erp: &Connection,
+        reference: &str,
+    ) -> Result<Option<ComparedSale>, ReconcileError> {
+        let read_at = self.with_db(|db, _, _| db.now()).await?;
+        let request = ReportRequest {
+            reference,
+            delivered_messages: 0,
+            now: read_at,
+        };
+
+        let sale = match self.gateway.report(request).await {
+            Ok(Report::Sale(sale)) => sale,
+            Ok(Report::NoSale | Report::NotReported) => return Ok(None),
+            Ok(Report::Invalid(detail)) | Err(Failure::Crashed(detail)) => {
+                return Ok(Some(ComparedSale {
+                    cancelled: false,
+                    difference: Some(format!("The ERP's report cannot be used: {detail}")),
+                    lost_money: None,
+                }));
+            }
+            Err(failure) => return Err(failure.into()),
+        };
+
+        let erp = erp.clone();
+        let compared = self.with_db(move |db, _, _| {
+            let ours = Ours::load(db, &erp, &sale.reference, Some(&sale), read_at)?;
+            Ok(compare(&sale, ours.as_ref()))
+        });
+        Ok(Some(compared.await?))
     }
 }
 

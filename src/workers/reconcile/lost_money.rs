@@ -150,7 +150,7 @@ impl LostMoney {
                 payment: &payment,
                 released_order: releases_order.then_some(content),
             };
-            operation_ids.extend(sender.enqueue(db, row, notice)?);
+            operation_ids.extend(sender.enqueue(db, row, notice, &self.ledger)?);
         }
 
         Ok(operation_ids)
@@ -180,7 +180,7 @@ impl LostMoney {
                 earlier: &refunds[..place],
                 order: self.ledger.order(),
             });
-            operation_ids.extend(sender.enqueue(db, row, notice)?);
+            operation_ids.extend(sender.enqueue(db, row, notice, &self.ledger)?);
         }
 
         Ok(operation_ids)
@@ -238,7 +238,8 @@ fn after_resending(money: &SaleMoney, lost: &[RecordedPayment], facts: &SaleFact
         let Some(refund) = facts.ledger.refund(refund_id) else {
             continue;
         };
-        if money.bookings.iter().any(|one| one.is_payout_of(refund)) {
+        let is_booked = money.bookings.iter().any(|one| one.is_payout_of(refund));
+        if is_booked || !refund.returned_via().is_by_provider() {
             continue;
         }
 

@@ -14,7 +14,7 @@ use crate::db::schema::{orders, outbox};
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::on_db;
-use crate::order::lifecycle;
+use crate::order::{ledger, lifecycle};
 use crate::outbox::{self as messages, Cause, Kind, State};
 use crate::store::audit_log::{self, Entry};
 use crate::store::order::{self, Change, Status};
@@ -114,7 +114,8 @@ pub fn reexport(
             has_erp: true,
         };
         lifecycle::begin_operation(db, cause, order_id, request.who)?;
-        messages::repeat(db, cause, &message_id)?;
+        let ledger = ledger::load(db, tenant_id, &order)?;
+        messages::repeat(db, cause, &message_id, &order, &ledger)?;
         let change = Change {
             operation_id: Some(&operation_id),
             ..Change::default()

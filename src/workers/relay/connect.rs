@@ -7,15 +7,20 @@ use diesel::prelude::*;
 use diesel::sql_types::Bool;
 
 use super::circuit_breaker::THRESHOLD;
+use crate::connectors;
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError};
 use crate::on_db;
 use crate::outbox::{PENDING, State};
 use crate::store::connection::outcome::Outcome;
 use crate::store::connection::{self, Connection, Destination, NO_ERP};
+use crate::store::order_check::{self, RECENT, queue};
 
 /// How long to wait for a relay that has locked the connection.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
+
+/// How many first checks are scheduled in one transaction.
+const CHECKS_PER_WRITE: i64 = 400;
 
 /// Lets misconfigured connections probe at once, and makes denied refunds due. A restart may have
 /// fixed a secret.
@@ -38,6 +43,40 @@ pub(super) fn resume_misconfigured(db: &mut Db) -> Result<(), DbError> {
 /// A message that may have reached the old address is never sent to a new one without an operator's
 /// decision. Returns the number of such messages.
 pub fn connect(db: &mut Db, wanted: &Connection) -> Result<usize, DbError> {
+    if wanted.destination != Destination::Erp {
+        return replace(db, wanted);
+    }
+
+    // Another ERP has none of the sales that were compared, and each would count as missing.
+    let before = connection::find(db, &wanted.tenant_id, Destination::Erp)?;
+    let is_other_erp = before.is_some_and(|before| before.kind != wanted.kind);
+    if is_other_erp || !connectors::reports_books(wanted) {
+        queue::forget_all(db, &wanted.tenant_id)?;
+    }
+
+    let in_doubt = replace(db, wanted)?;
+
+    // A polled ERP schedules these checks in its polls.
+    if connectors::reports_on_request(wanted) {
+        schedule_first_checks(db, wanted)?;
+    }
+
+    Ok(in_doubt)
+}
+
+/// Makes a check due for each recent order that has never had one.
+fn schedule_first_checks(db: &mut Db, erp: &Connection) -> Result<(), DbError> {
+    let mut since = db.now()? - RECENT;
+
+    while let Some(last) =
+        order_check::schedule_unchecked(db, &erp.tenant_id, since, CHECKS_PER_WRITE)?
+    {
+        since = last;
+    }
+    Ok(())
+}
+
+fn replace(db: &mut Db, wanted: &Connection) -> Result<usize, DbError> {
     db.transaction(LOCK_WAIT, |db| {
         let has_moved = connection::replace(db, wanted)?;
         let now = db.now()?;

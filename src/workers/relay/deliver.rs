@@ -147,9 +147,10 @@ impl<T: Transport> Attempt<'_, T> {
         let is_needed = match self.verification {
             // The destination is probably still down, and a lost response would need an operator.
             Verification::Manual => is_probe && (unknown_since.is_none() || resend_requested),
+            Verification::LookupIfListed => is_probe && unknown_since.is_none(),
             // Another lost response could not tell an outage from a poison message, and would
             // use up the retry budget.
-            Verification::Resend => unknown_since.is_some(),
+            Verification::Resend | Verification::ResendState => unknown_since.is_some(),
             Verification::LookupThenSend | Verification::LookupAndWait => false,
         };
         if !is_needed || !self.transport.can_check_health() {
@@ -215,7 +216,7 @@ impl<T: Transport> Attempt<'_, T> {
         let leased = self.leased;
         let start = match leased.unknown_since {
             // Until it has responded to a lookup, the destination may be frozen with our request.
-            Some(_) if self.verification == Verification::LookupAndWait => {
+            Some(_) if self.verification.waits_for_settle_window() => {
                 leased.not_found_since.unwrap_or(leased.leased_at)
             }
             Some(since) => since,
@@ -241,7 +242,7 @@ impl<T: Transport> Attempt<'_, T> {
     /// Checks whether an earlier attempt arrived. Continues if it is safe to send.
     async fn verify(&self, window_end: Timestamp) -> ControlFlow<Report> {
         match self.verification {
-            Verification::Resend => return ControlFlow::Continue(()),
+            Verification::Resend | Verification::ResendState => return ControlFlow::Continue(()),
             Verification::Manual if self.leased.resend_requested => {
                 return ControlFlow::Continue(());
             }
@@ -249,7 +250,9 @@ impl<T: Transport> Attempt<'_, T> {
                 let detail = "only an operator can find out whether it arrived";
                 return ControlFlow::Break(Report::still_unknown(detail, Next::Operator));
             }
-            Verification::LookupThenSend | Verification::LookupAndWait => {}
+            Verification::LookupThenSend
+            | Verification::LookupAndWait
+            | Verification::LookupIfListed => {}
         }
         ControlFlow::Break(
             match self.transport.lookup(&self.message, self.deadline()).await {
@@ -276,6 +279,12 @@ impl<T: Transport> Attempt<'_, T> {
                 // Restarting the window would meet another stale response at its end, forever.
                 Err(stale @ Failure::StaleLookup) => {
                     Report::still_unknown(stale.to_string(), Next::Backoff)
+                }
+                Err(Failure::NotListed) if self.leased.resend_requested => {
+                    return ControlFlow::Continue(());
+                }
+                Err(not_listed @ Failure::NotListed) => {
+                    Report::still_unknown(not_listed.to_string(), Next::Operator)
                 }
                 Err(failure) => self.lookup_failed(failure),
             },
@@ -335,14 +344,19 @@ impl<T: Transport> Attempt<'_, T> {
     }
 
     /// After an unknown outcome a rejection may not be final: the earlier request may have
-    /// succeeded, or still be running. Returns `None` if a lookup has ruled that out.
+    /// succeeded, or still be running. Returns `None` if a lookup, or the receiver's own rule,
+    /// has ruled that out.
     fn distrust_rejection(&self, detail: &str, window_end: Timestamp) -> Option<Report> {
         let next = match self.verification {
             Verification::LookupThenSend if window_end > self.leased.leased_at => {
                 Next::ConfirmRejection
             }
-            Verification::LookupThenSend | Verification::LookupAndWait => return None,
-            Verification::Resend | Verification::Manual => Next::Operator,
+            Verification::LookupThenSend
+            | Verification::LookupAndWait
+            | Verification::ResendState => return None,
+            Verification::LookupIfListed | Verification::Resend | Verification::Manual => {
+                Next::Operator
+            }
         };
         Some(Report::still_unknown(
             format!("rejected, but an earlier request may have been accepted: {detail}"),

@@ -19,7 +19,7 @@ pub(super) mod shop;
 
 /// The HTTP and mail clients that all transports of a process share.
 pub(super) struct Destinations {
-    gateways: Gateways,
+    pub(super) gateways: Arc<Gateways>,
     mailers: Mailers,
 }
 
@@ -34,11 +34,11 @@ pub(super) enum AnyTransport {
 impl Destinations {
     pub(super) fn new(config: &Config) -> Destinations {
         Destinations {
-            gateways: Gateways::new(
+            gateways: Arc::new(Gateways::new(
                 config.secrets.clone(),
                 config.erp_timeout,
                 config.erp_allow_private,
-            ),
+            )),
             mailers: Mailers::new(config.secrets.clone(), config.erp_allow_private),
         }
     }

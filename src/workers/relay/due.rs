@@ -61,7 +61,7 @@ pub fn queues(db: &mut Db) -> Result<Vec<Queue>, DbError> {
 }
 
 /// Whether the queue has a due message or an expired lease. One statement, and no lock.
-pub(super) fn has_due(db: &mut Db, queue: &Queue) -> Result<bool, DbError> {
+pub fn has_due(db: &mut Db, queue: &Queue) -> Result<bool, DbError> {
     let query = format!(
         "SELECT ({}) IS TRUE AS has_due",
         has_due_sql("$1", "$2", &db.clock(Duration::ZERO))

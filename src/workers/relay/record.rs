@@ -15,6 +15,7 @@ use super::lease::{self, LeasePolicy};
 use super::policy::{DeliveryPolicy, Jitter};
 use super::report::FinishedAttempt;
 use super::retry::{self, RetryPlan};
+use crate::connectors;
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::{OrderId, TenantId};
@@ -22,10 +23,11 @@ use crate::issues::{self, IssueCode};
 use crate::on_db;
 use crate::order::transition::{self, Transition};
 use crate::outbox::attempt::{self, Ending};
-use crate::outbox::{Leased, Queue, State};
+use crate::outbox::{Kind, Leased, Queue, State};
 use crate::store::connection::outcome::{Failure, FailureKind, Outcome, Receipt};
 use crate::store::connection::{self, Connection};
 use crate::store::order;
+use crate::store::order_check::queue;
 
 /// How long to wait for a command that is changing the same order.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
@@ -74,6 +76,9 @@ pub(super) fn commit_attempts(
         for batch in batches(finished) {
             written.extend(record(db, &queue.tenant_id, &batch, policy, now)?);
         }
+        if let Some((connection, _)) = &locked {
+            make_checks_due(db, connection, finished, now)?;
+        }
         let (recorded, lost): (Vec<_>, Vec<_>) = finished
             .iter()
             .partition(|attempt| written.contains(&attempt.leased.message_id));
@@ -102,6 +107,32 @@ pub(super) fn commit_attempts(
         connection::log_breaker(&before, &after);
     }
     Ok(committed)
+}
+
+/// Makes the check of each order due whose message the ERP has accepted or rejected. An ERP that is
+/// polled needs none of that, because it lists the sale as changed.
+fn make_checks_due(
+    db: &mut Db,
+    connection: &Connection,
+    finished: &[FinishedAttempt],
+    now: Timestamp,
+) -> Result<(), DbError> {
+    let mut order_ids = Vec::new();
+    for FinishedAttempt { leased, report } in finished {
+        // A rejected export leaves no sale to check.
+        let has_ended = match &report.result {
+            Ok(_) => true,
+            Err(failure) => failure.kind() == FailureKind::Rejected && !leased.kind.is_export(),
+        };
+        if has_ended && matches!(leased.kind, Kind::Erp(_)) {
+            order_ids.push(&leased.order_id);
+        }
+    }
+
+    if order_ids.is_empty() || !connectors::reports_on_request(connection) {
+        return Ok(());
+    }
+    queue::after_messages(db, &connection.tenant_id, &order_ids, now)
 }
 
 /// Splits attempts into batches with at most one attempt per order. A cancellation and a payment of
@@ -184,6 +215,11 @@ fn record(
             }
             continue;
         }
+
+        // After a restore, a shop resends an order or a payment that the ERP has had for days.
+        let was_there_before_first_attempt =
+            leased.unknown_since.is_none() && Outcome::of(result) == Outcome::AlreadyThere;
+
         transitions.push(Transition {
             tenant_id,
             order,
@@ -198,6 +234,7 @@ fn record(
                 .and_then(|receipt| receipt.erp_reference.as_deref()),
             trace_id: &leased.trace_id,
             failure: result.as_ref().err(),
+            may_be_unread: was_there_before_first_attempt,
         });
     }
     transition::apply(db, &transitions, policy.retention, now)?;

@@ -105,8 +105,8 @@ pub(super) fn plan(
 /// its rejection needs an operator.
 fn reports_a_fact(kind: Kind) -> bool {
     match kind {
-        Kind::Erp(MessageType::PaymentReceived | MessageType::OrderReopened) => true,
-        Kind::Erp(message_type) => message_type.is_accounting(),
+        Kind::Erp(MessageType::OrderReopened) => true,
+        Kind::Erp(message_type) => message_type.is_money() || message_type.is_accounting(),
         other => other.is_for_shop(),
     }
 }

@@ -27,7 +27,7 @@ pub fn gateway(odoo: &Odoo, more: &Value) -> Box<dyn Gateway> {
         options: odoo.options_with(more),
         ..connection(odoo, odoo.address())
     };
-    Gateways::new(secrets(), Duration::from_mins(4), true)
+    Gateways::new(secrets(odoo), Duration::from_mins(4), true)
         .open(&connection)
         .expect("the options are valid")
 }
@@ -375,10 +375,15 @@ async fn a_returning_buyer_is_one_customer() {
     assert_eq!(contacts(company), ["contact Ring 9", "other Musterweg 1"]);
 
     let of = |email: &str| order(TAXED, |order| order["billing"]["email"] = json!(email));
-    let [first, second] = ["a@example.com", "b@example.com"]
-        .map(|email| create(&odoo, "res.partner", &json!({"name": "A", "email": email})));
+    let [first, second, stranger] = [
+        ("Ines Inklusive", "a@example.com"),
+        ("Ines Inklusive", "b@example.com"),
+        ("Otto Fremd", "c@example.com"),
+    ]
+    .map(|(name, email)| create(&odoo, "res.partner", &json!({"name": name, "email": email})));
     assert_ne!(sell(&*own, of("a@example.com")).await.0, first);
     assert_eq!(sell(&*all, of("b@example.com")).await.0, second);
+    assert_ne!(sell(&*all, of("c@example.com")).await.0, stranger);
 }
 
 #[actix_web::test]

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::invoicing::fixture::{Firm, ON_ORDER, order};
-use super::server::{Odoo, call_of};
+use super::server::call_of;
 use super::variable::number_or;
 use support::database::Dialect;
 use support::http1::Message;
@@ -272,8 +272,8 @@ impl<'a> Script<'a> {
         );
         self.call("sale.order/action_confirm", &json!({"ids": [sale]}));
 
-        let payment =
-            json!({"partner_id": customer, "amount": 41.65, "journal_id": Odoo::card_journal()});
+        let journal = self.firm.tenant.odoo.card_journal();
+        let payment = json!({"partner_id": customer, "amount": 41.65, "journal_id": journal});
         let payment = self.create("account.payment", &payment);
         self.call("account.payment/action_post", &json!({"ids": [payment]}));
 

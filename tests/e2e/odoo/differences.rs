@@ -64,7 +64,7 @@ on_postgres! {
         shop.ship(1).await;
         shop.expect_issue("excess_delivery", "1 of 'CUP'");
 
-        // The book is refunded as an amount, and struck in Odoo.
+        // The book is refunded as an amount, and removed in Odoo.
         shop.buy(&[(MUG, 1), (BOOK, 1)]).await;
         shop.refund("24.00", &[]).await;
         shop.change_in_odoo(LINE, "name = '[BOOK] BOOK'", json!({"product_uom_qty": 0})).await;
@@ -106,7 +106,7 @@ on_postgres! {
         // Our own credit note has no link to the sale.
         shop.tenant.press("account.move", "button_cancel");
         shop.settle().await;
-        shop.expect_issue("net_sale_differs", "Restore the credit note");
+        shop.expect_issue("net_sale_differs", "2.00 EUR lower than the refunds");
         shop.tenant.press("account.move", "button_draft");
         shop.settle().await;
         shop.expect_agreement();
@@ -160,7 +160,7 @@ on_postgres! {
         shop.deliver(JUG).await;
         shop.refund("20.00", &[(JUG, 1)]).await;
         shop.take_back().await;
-        shop.expect_issue("net_sale_differs", "cancel or reverse 20.00 EUR of the refund's credit note");
+        shop.expect_issue("net_sale_differs", "cancel the draft credit note of 20.00 EUR");
         shop.tenant.press("account.move", "button_cancel");
         assert_eq!(shop.close_books().await, "24.90 -20.00");
     }

@@ -27,10 +27,10 @@ use connector::erp::bookkeeping::Bookkeeping;
 use fastrand::Rng;
 use serde_json::json;
 
-use super::server::{Odoo, call_of};
+use super::server::call_of;
 use super::shop::Shop as Site;
 use super::variable::number_or;
-use generator::{Sequence, Setup};
+use generator::{ErpEdit, Event, Sequence, Setup};
 use play::Play;
 use support::database::Dialect;
 use support::lossy_proxy::NetworkFault;
@@ -58,7 +58,7 @@ fn shop_and_odoo_agree_or_an_issue_says_what_to_do() {
             let mut failed = Vec::new();
             let mut issues = BTreeMap::<String, usize>::new();
             for batch in &batches {
-                connect(&site, Sequence::generate(batch[0]).setup);
+                connect(&site, sequence_of(batch[0]).setup);
                 let mut plays: Vec<Play<'_>> =
                     batch.iter().map(|seed| Play::new(&site, *seed)).collect();
                 play_all(&site, &mut plays).await;
@@ -86,11 +86,27 @@ fn shop_and_odoo_agree_or_an_issue_says_what_to_do() {
     );
 }
 
+/// The sequence of a seed, without the events that have tests of their own on a real Odoo.
+fn sequence_of(seed: u64) -> Sequence {
+    Sequence::generate_with(seed, |event| {
+        !matches!(
+            event,
+            Event::RefundBrokenPiece(_)
+                | Event::RefundTax
+                | Event::RefundByHand(..)
+                | Event::Chargeback(..)
+                | Event::WinDispute
+                | Event::Answer
+                | Event::EditInErp(ErpEdit::ChangeTax(_))
+        )
+    })
+}
+
 /// Groups the seeds whose sequences need the same options of the connection.
 fn batches(seeds: Range<u64>) -> Vec<Vec<u64>> {
     let mut by_options = BTreeMap::<String, Vec<u64>>::new();
     for seed in seeds {
-        let setup = Sequence::generate(seed).setup;
+        let setup = sequence_of(seed).setup;
         let options = format!(
             "{:?}",
             (setup.invoice, setup.books_payments, setup.pays_out)
@@ -104,7 +120,7 @@ fn batches(seeds: Range<u64>) -> Vec<Vec<u64>> {
 
 /// Gives the connection the options of a batch. They leave the orders of earlier batches alone.
 fn connect(site: &Site<'_>, setup: Setup) {
-    let journal = Odoo::card_journal();
+    let journal = site.tenant.odoo.card_journal();
     let journals = if setup.books_payments {
         json!({"card": journal, "bacs": journal, "cod": journal})
     } else {

@@ -1,21 +1,18 @@
 //! The Odoo 19 that `need-odoo.sh` has unpacked, on the tests' PostgreSQL. Its apps are installed
-//! once and cached as a dump, and each run adds the master data.
+//! once for each chart of accounts and cached as a dump, and each run adds the master data.
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::Mutex;
+use std::sync::{Mutex, Once};
 use std::time::Duration;
 
 use support::cluster::{Cluster, find_programs};
 use support::ports::free_port;
 use support::wait::until;
 
-const MASTER_DATA: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/tests/tools/odoo/master_data.py"
-);
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/tools/odoo");
 const APPS: &str = "sale_management,stock_delivery,mrp";
 /// Runs a program until standard input ends. The kernel closes that when the tests end, however
 /// they end.
@@ -25,6 +22,15 @@ const START_LIMIT: Duration = Duration::from_mins(3);
 
 /// A start costs more than many a test, so a process serves one test after another.
 static IDLE: Mutex<Vec<Process>> = Mutex::new(Vec::new());
+
+/// The chart of accounts of a test's company.
+#[derive(Clone, Copy)]
+pub enum Chart {
+    /// Odoo's default, whose accounts are for any tax rate.
+    Generic,
+    /// SKR03, which ties revenue accounts to tax rates, and has an audit trail.
+    German,
+}
 
 /// A server for any database. It ends with the tests.
 pub struct Process {
@@ -96,7 +102,17 @@ impl Process {
 }
 
 /// Creates a database with the apps and the master data, and returns its URL.
-pub fn create_template() -> String {
+pub fn create_template(chart: Chart) -> String {
+    static BEGUN: Once = Once::new();
+    BEGUN.call_once(begin_run);
+
+    let name = Cluster::shared().create("OWNER odoo");
+    install_apps(&name, chart);
+    run_script("master_data.py", &name);
+    Cluster::shared().url(&name)
+}
+
+fn begin_run() {
     assert!(
         home().join("stamp").is_file(),
         "Odoo is not set up; `make test-odoo` does that, and runs the tests"
@@ -106,22 +122,26 @@ pub fn create_template() -> String {
     fs::create_dir(last_run()).expect("the directory is ours");
     // Odoo refuses to work as the user postgres.
     Cluster::shared().execute("CREATE ROLE odoo LOGIN PASSWORD 'odoo'");
-    let name = Cluster::shared().create("OWNER odoo");
-    install_apps(&name);
-    let script = File::open(MASTER_DATA).expect("it is in the repository");
+}
+
+/// Runs one of our scripts in `odoo shell`.
+fn run_script(name: &str, database: &str) {
+    let script = File::open(Path::new(SCRIPTS).join(name)).expect("it is in the repository");
     run(
-        with_odoo(&mut Command::new("env"), "shell", &name)
-            .args(["--database", &name])
+        with_odoo(&mut Command::new("env"), "shell", database)
+            .args(["--database", database])
             .stdin(script),
-        &name,
+        database,
     );
-    Cluster::shared().url(&name)
 }
 
 /// Installing takes minutes, so later runs restore a dump. `need-odoo.sh` deletes it with the Odoo
 /// that made it.
-fn install_apps(database: &str) {
-    let dump = home().join(format!("{APPS}.sql"));
+fn install_apps(database: &str, chart: Chart) {
+    let dump = match chart {
+        Chart::Generic => home().join(format!("{APPS}.sql")),
+        Chart::German => home().join(format!("{APPS},l10n_de.sql")),
+    };
     let client = |program: &str| {
         let mut url = reqwest::Url::parse(&Cluster::shared().url(database)).expect("it is a URL");
         url.set_username("odoo")
@@ -149,20 +169,22 @@ fn install_apps(database: &str) {
         );
         return;
     }
-    let install = [
-        "--database",
-        database,
-        "--init",
-        APPS,
-        "--stop-after-init",
-        "--no-http",
-    ];
-    run(
-        with_odoo(&mut Command::new("env"), "server", database).args(install),
-        database,
-    );
+
+    match chart {
+        Chart::Generic => run(
+            with_odoo(&mut Command::new("env"), "server", database)
+                .args(["--database", database, "--init", APPS])
+                .args(["--stop-after-init", "--no-http"]),
+            database,
+        ),
+        Chart::German => {
+            install_apps(database, Chart::Generic);
+            run_script("german_chart.py", database);
+        }
+    }
+
     // An interrupted run must not leave half a dump.
-    let partial = last_run().join("apps.sql");
+    let partial = last_run().join(format!("{database}.sql"));
     run(
         client("pg_dump")
             .args(["--no-owner", "--file"])

@@ -2,7 +2,7 @@
 //! 11.90, and shipping 5.95.
 
 use order_service::commands::amend_order::AmendOrder;
-use order_service::commands::withdraw_refund::WithdrawRefund;
+use order_service::commands::withdraw_refund::WithdrawShopRefund;
 use serde_json::{Value, json};
 
 use crate::odoo::server::Odoo;
@@ -50,13 +50,13 @@ on_postgres! {
         firm.settle().await;
         firm.expect("41.65 matched, -5.95 matched, -35.70 matched | 41.65, -41.65", &[]);
 
-        // Refunded in full before its export, and then not.
+        // Fully refunded before its export, and then not.
         let order_id = firm.buy("void", order(ON_ORDER, 3)).await;
         firm.refund(&order_id, "1", "1.65", 0).await;
         firm.refund(&order_id, "2", "40.00", 0).await;
         firm.settle().await;
         firm.expect(" | 41.65, -1.65, -40.00", &["goods_stopped"]);
-        firm.tenant.submit::<WithdrawRefund>(&order_id, &json!({"externalRefundId": "2"})).await;
+        firm.tenant.submit::<WithdrawShopRefund>(&order_id, &json!({"externalRefundId": "2"})).await;
         firm.settle().await;
         firm.expect("-1.65 draft | 41.65, -1.65, -40.00", &["payment_differs"]);
         assert!(firm.failures().contains("40.00 EUR in the shop and 0.00 EUR in the ERP"), "{}", firm.failures());
@@ -102,7 +102,7 @@ on_postgres! {
         firm.tenant.press("account.payment", "action_draft");
         firm.settle().await;
         assert_eq!(world.count("issues WHERE code = 'payment_differs'"), 1, "{}", firm.failures());
-        firm.tenant.submit::<WithdrawRefund>(&order_id, &json!({"externalRefundId": "1"})).await;
+        firm.tenant.submit::<WithdrawShopRefund>(&order_id, &json!({"externalRefundId": "1"})).await;
         firm.settle().await;
         assert_eq!(firm.tenant.documents(), "41.65 -11.90");
         assert_eq!(world.count("issues WHERE code = 'invoicing_incomplete'"), 1, "{}", firm.failures());
@@ -123,7 +123,7 @@ on_postgres! {
         firm.post_and_pay_credit_note();
         firm.settle().await;
         firm.expect("41.65 matched, -5.00 matched | 41.65", &[]);
-        tenant.submit::<WithdrawRefund>(&order_id, &json!({"externalRefundId": "1"})).await;
+        tenant.submit::<WithdrawShopRefund>(&order_id, &json!({"externalRefundId": "1"})).await;
         firm.settle().await;
         firm.expect("41.65 matched, -5.00 matched | 41.65", &["net_sale_differs", "payment_differs"]);
 
@@ -341,7 +341,7 @@ on_postgres! {
         firm.expect(" | 41.65", &["goods_stopped"]);
         assert_eq!(firm.tenant.close_books(), "");
 
-        firm.tenant.submit::<WithdrawRefund>(&order_id, &json!({"externalRefundId": "2"})).await;
+        firm.tenant.submit::<WithdrawShopRefund>(&order_id, &json!({"externalRefundId": "2"})).await;
         firm.settle().await;
         firm.expect("-11.90 draft | 41.65", &[]);
         assert_eq!(firm.tenant.close_books(), "-11.90 41.65");

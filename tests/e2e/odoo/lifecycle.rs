@@ -4,7 +4,7 @@
 use order_service::commands::amend_order::AmendOrder;
 use order_service::commands::cancel_order::CancelOrder;
 use order_service::commands::reopen_order::ReopenOrder;
-use order_service::commands::withdraw_refund::WithdrawRefund;
+use order_service::commands::withdraw_refund::WithdrawShopRefund;
 use serde_json::{Value, json};
 
 use super::tenant::Tenant;
@@ -158,7 +158,7 @@ on_postgres! {
         tenant.refund_pieces(&order_id, "1", 1, "sale.order/write").await;
         tenant.refund_pieces(&order_id, "2", 1, "account.move/load").await;
         assert_eq!(tenant.sale(), "sale 11.90 1");
-        tenant.submit::<WithdrawRefund>(&order_id, &json!({"externalRefundId": "1"})).await;
+        tenant.submit::<WithdrawShopRefund>(&order_id, &json!({"externalRefundId": "1"})).await;
         tenant.deliver_losing("button_cancel").await;
         assert_eq!(tenant.sale(), "sale 23.80 2");
         tenant.ship("refunded-first", 2, "JD1");
@@ -192,7 +192,7 @@ on_postgres! {
         let tenant = Tenant::of(&world);
         let order_id = tenant.sell("1", &[line("a", "MUG-01", 3)]).await;
         tenant.refund_pieces(&order_id, "1", 1, "account.move/load").await;
-        tenant.submit::<WithdrawRefund>(&order_id, &json!({"externalRefundId": "1"})).await;
+        tenant.submit::<WithdrawShopRefund>(&order_id, &json!({"externalRefundId": "1"})).await;
         tenant.submit::<AmendOrder>(&order_id, &order("1", &[line("a", "MUG-01", 2)], "Bonn")).await;
         tenant.relay.drain(&world).await;
         assert_eq!((tenant.sale(), issues(&world)), ("sale 23.80 2".to_owned(), Vec::new()));
@@ -200,7 +200,7 @@ on_postgres! {
         // A refund that is deleted before it is sent is never booked.
         let refund = json!({"orderId": order_id, "externalRefundId": "2", "amount": "5", "currency": "EUR"});
         tenant.shop.post("/v1/refunds", "2", &refund).await.expect(201);
-        tenant.submit::<WithdrawRefund>(&order_id, &json!({"externalRefundId": "2"})).await;
+        tenant.submit::<WithdrawShopRefund>(&order_id, &json!({"externalRefundId": "2"})).await;
         tenant.relay.drain(&world).await;
         assert_eq!(tenant.odoo.lines("state", "account_move"), ["cancel"]);
     }

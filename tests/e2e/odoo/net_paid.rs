@@ -4,7 +4,6 @@
 use chrono::TimeDelta;
 use serde_json::{Value, json};
 
-use super::server::Odoo;
 use super::shop::{MUG, Shop};
 use support::world::{World, on_postgres};
 
@@ -109,7 +108,7 @@ on_postgres! {
         shop.expect_agreement();
         shop.tenant.grant_full_accounting();
         let line = json!({
-            "journal_id": Odoo::card_journal(), "payment_ref": "Card", "amount": 17.8,
+            "journal_id": shop.tenant.odoo.card_journal(), "payment_ref": "Card", "amount": 17.8,
             "partner_id": shop.customer(), "counterpart_account_id": shop.tenant.receivable_account(),
         });
         shop.tenant.create("account.bank.statement.line", &line);

@@ -1,180 +1,207 @@
-//! Ordinary orders raise no issue. Odoo adds the tax and rounds it once, so its cents differ from
-//! the shop's.
+//! The service invoices ordinary orders, and none of them raises an issue. Odoo has the German chart.
+//! It adds the tax and rounds it once, so its cents differ from the shop's.
 
 use std::time::Duration;
 
-use fastrand::Rng;
 use rust_decimal::Decimal;
-use serde_json::{Value, json};
 
-use super::shop::{Article, BOOK, MUG, Shop, recalculate};
+use super::german::{TAX_7, TAX_EU, TAX_EXPORT};
+use super::shop::Shop;
 use support::database::Dialect;
 use support::world::prove_within;
 
-const KIT: Article = Article {
-    line_id: 3,
-    sku: "SET",
-    cents: 0,
-    rate: 19,
-};
+pub mod order;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Purchase {
-    Card,
-    Transfer,
-    Coupon,
-    Kit,
-}
+use order::{Course, DAYS, Day, Order, Purchase, amount, create_kit};
 
-#[derive(Clone, Copy, Debug)]
-enum Course {
-    OneParcel,
-    TwoParcels,
-    Goodwill,
-    RefundBeforeShipping,
-    ReturnAndRefund,
-}
+const COURSES: [Course; 5] = [
+    Course::ReturnAndRefund,
+    Course::RefundBeforeShipping,
+    Course::Goodwill,
+    Course::TwoParcels,
+    Course::OneParcel,
+];
 
 #[test]
 fn sixty_ordinary_orders_end_without_an_issue() {
-    use Course::{Goodwill, OneParcel, RefundBeforeShipping, ReturnAndRefund, TwoParcels};
-    prove_within(Duration::from_hours(1), Dialect::Postgres, async |world| {
-        let mut shop = Shop::open(&world);
-        let tenant = &shop.tenant;
-        for rate in ["amount = 7", "amount = 19"] {
-            tenant.change(
-                "account.tax",
-                rate,
-                &json!({"price_include_override": "tax_excluded"}),
-            );
-        }
-        tenant.create_product(KIT.sku, "delivery");
-        let kit = tenant.odoo.id("product_template");
-        let parts = ["CUP", "SAUCER"]
-            .map(|code| json!([0, 0, {"product_id": tenant.create_product(code, "order")}]));
-        tenant.create(
-            "mrp.bom",
-            &json!({"product_tmpl_id": kit, "type": "phantom", "bom_line_ids": parts}),
-        );
+    use Purchase as P;
 
-        let mut rng = Rng::with_seed(0);
+    prove_within(Duration::from_hours(1), Dialect::Postgres, async |world| {
+        let mut shop = Shop::in_germany(&world);
+        create_kit(&shop.tenant);
+        shop.tenant
+            .create_taxed_product("SHIPPING-7", "service", TAX_7);
+
+        let warnings = shop.connect(&[
+            "--shipping-sku=7=SHIPPING-7",
+            &shop.tax_option("EU:0", TAX_EU),
+            &shop.tax_option("EXPORT:0", TAX_EXPORT),
+        ]);
+        assert!(!warnings.contains("account of another rate"), "{warnings}");
+
+        let mut orders = Vec::new();
         for purchase in [
-            Purchase::Kit,
-            Purchase::Coupon,
-            Purchase::Transfer,
-            Purchase::Card,
-        ]
-        .repeat(3)
-        {
-            for course in [
-                ReturnAndRefund,
-                RefundBeforeShipping,
-                Goodwill,
-                TwoParcels,
-                OneParcel,
-            ] {
-                let first = if purchase == Purchase::Kit { KIT } else { MUG };
-                let articles = [first, BOOK].map(|article| Article {
-                    cents: rng.i64(3_00..40_00),
-                    ..article
-                });
-                println!("{purchase:?}, {course:?}");
-                buy(&mut shop, purchase, articles).await;
-                let refunded = follow(&mut shop, course, articles).await;
-                let amount = |text: &str| text.parse::<Decimal>().expect("an amount");
-                let booked: Decimal = shop.close_books().await.split(' ').map(amount).sum();
-                let kept = amount(shop.order["total"].as_str().expect("text")) - refunded;
-                assert!(
-                    (booked - kept).abs() <= Decimal::new(2, 2),
-                    "{booked} is booked of {kept}"
-                );
-            }
+            P::Card,
+            P::Transfer,
+            P::CashOnDelivery,
+            P::Coupon,
+            P::Kit,
+            P::OnlyBooks,
+            P::SplitShipping,
+            P::Export,
+            P::EuBusiness,
+            P::Repeated,
+            P::Repeated,
+            P::Repeated,
+        ] {
+            orders.extend(COURSES.map(|course| Order::new(purchase, course)));
         }
-        assert_eq!(
-            (
-                world.count("order_checks WHERE verdict = 'agrees'"),
-                world.count("issues")
-            ),
-            (60, 0)
-        );
+        assert_eq!(orders.len(), 60);
+
+        trade(&mut shop, &mut orders, |order| match order.purchase {
+            P::Export => &["8120/0% EX"],
+            P::EuBusiness => &["8125/0% EU D"],
+            P::OnlyBooks => &["8300/7%"],
+            _ => &["8300/7%", "8400/19%"],
+        })
+        .await;
     });
 }
 
-/// Buys two of each.
-async fn buy(shop: &mut Shop<'_>, purchase: Purchase, articles: [Article; 2]) {
-    let goods = articles.map(|article| (article, 2));
-    match purchase {
-        Purchase::Kit => shop.buy(&goods).await,
-        Purchase::Card => {
-            shop.begin_order();
-            shop.order["payment_method"] = json!("card");
-            shop.edit(&goods).await;
-        }
-        Purchase::Transfer => {
-            shop.buy_unpaid(&goods).await;
-            shop.expect_agreement();
-            shop.set_status("processing").await;
-        }
-        Purchase::Coupon => {
-            let discounted = |article: Article| {
-                let mut line = article.line(2);
-                line["subtotal"] = Article {
-                    cents: article.cents + 100 + article.rate,
-                    ..article
-                }
-                .line(2)["total"]
-                    .take();
-                line
-            };
-            shop.begin_order();
-            shop.order["line_items"] = Value::from(articles.map(discounted));
-            shop.order["coupon_lines"] =
-                json!([{"id": 9, "code": "hello", "discount": "4.00", "discount_tax": "0.52"}]);
-            recalculate(&mut shop.order);
-            shop.save().await;
-        }
-    }
-    shop.expect_agreement();
+#[test]
+fn ten_orders_of_a_seller_without_vat_end_without_an_issue() {
+    use Purchase as P;
+
+    prove_within(Duration::from_hours(1), Dialect::Postgres, async |world| {
+        let mut shop = Shop::in_germany(&world);
+        shop.connect(&["--seller-charges-no-tax"]);
+
+        let purchases = [
+            P::Card,
+            P::Transfer,
+            P::CashOnDelivery,
+            P::Coupon,
+            P::Export,
+            P::EuBusiness,
+        ];
+        let pairs = purchases.iter().cycle().zip(COURSES.repeat(2));
+        let mut orders: Vec<Order> = pairs
+            .map(|(purchase, course)| Order::new(*purchase, course).without_tax())
+            .collect();
+
+        // Odoo's products still have their default taxes, and the accounts that follow from those.
+        // Odoo replaces the accounts for a business in the EU.
+        trade(&mut shop, &mut orders, |order| match order.purchase {
+            P::EuBusiness => &["8125/untaxed"],
+            _ => &["8300/untaxed", "8400/untaxed"],
+        })
+        .await;
+    });
 }
 
-/// Returns what is refunded.
-async fn follow(shop: &mut Shop<'_>, course: Course, articles: [Article; 2]) -> Decimal {
-    let one_of_each = articles.map(|article| (article, 1));
-    let price = Decimal::new(articles.iter().map(|article| article.cents).sum(), 2);
-    match course {
-        Course::OneParcel => {
-            shop.ship(2).await;
-            Decimal::ZERO
+/// Lets all orders live side by side, and audits their books. `revenue` gives the accounts and taxes
+/// that an order's documents may have.
+async fn trade(
+    shop: &mut Shop<'_>,
+    orders: &mut [Order],
+    revenue: fn(&Order) -> &'static [&'static str],
+) {
+    let mut faults = Vec::new();
+    shop.is_in_batch = true;
+
+    for day in DAYS {
+        for order in &mut *orders {
+            order.live(shop, day).await;
         }
-        Course::TwoParcels => {
-            shop.ship(1).await;
-            shop.close_books().await;
-            shop.ship(1).await;
-            Decimal::ZERO
-        }
-        Course::Goodwill => {
-            shop.ship(2).await;
-            shop.refund("10.00", &[]).await;
-            Decimal::TEN
-        }
-        Course::RefundBeforeShipping => {
-            shop.refund(&price.to_string(), &one_of_each).await;
-            shop.expect_agreement();
-            shop.ship(1).await;
-            price
-        }
-        Course::ReturnAndRefund => {
-            shop.ship(2).await;
-            shop.tenant.close_books();
-            shop.tenant.reverse_transfer(2, "BACK");
-            shop.settle().await;
-            shop.expect_issue("goods_returned", "");
-            shop.refund(
-                &(price + price).to_string(),
-                &articles.map(|article| (article, 2)),
-            )
-            .await;
-            price + price
+        shop.settle().await;
+
+        for order in &*orders {
+            let fault = fault_in_check(shop, order, day);
+            faults.extend(fault.map(|fault| format!("{day:?}, {}: {fault}", order.email)));
         }
     }
+
+    for order in &*orders {
+        shop.turn_to(&order.number);
+        let found = faults_in_books(shop, order, revenue(order));
+        faults.extend(
+            found
+                .iter()
+                .map(|fault| format!("{}: {fault}", order.email)),
+        );
+    }
+
+    let issues = shop.world.rows("SELECT code, params FROM issues");
+    faults.extend(issues.iter().map(ToString::to_string));
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+/// An order has to agree with its sale after each day, unless a return still waits for its refund.
+fn fault_in_check(shop: &Shop<'_>, order: &Order, day: Day) -> Option<String> {
+    let number = &order.number;
+    let rows = shop.world.rows(&format!(
+        "SELECT concat_ws(' ', verdict, (SELECT string_agg(code, ' ') FROM issues \
+         WHERE external_order_id = '{number}')) AS state, comparison FROM order_checks \
+         WHERE order_id IN (SELECT order_id FROM orders WHERE external_order_id = '{number}')"
+    ));
+
+    let awaits_refund = (day, order.course) == (Day::Complaint, Course::ReturnAndRefund);
+    let expected = if awaits_refund {
+        "differs goods_returned"
+    } else {
+        "agrees"
+    };
+
+    let is_as_expected = rows.first().is_some_and(|row| row["state"] == expected);
+    (!is_as_expected).then(|| format!("{rows:?}"))
+}
+
+/// Sets Odoo's tables against the shop's own figures of its current order.
+fn faults_in_books(shop: &Shop<'_>, order: &Order, revenue: &[&str]) -> Vec<String> {
+    let of_documents = |column| shop.tenant.odoo.lines(column, &shop.documents_table());
+    let sum = |amounts: Vec<String>| -> Decimal {
+        let parsed = amounts.iter().map(|text| text.parse::<Decimal>());
+        parsed.map(|amount| amount.expect("an amount")).sum()
+    };
+    let mut faults = Vec::new();
+
+    let states = of_documents("state");
+    if states.iter().any(|state| state != "posted") {
+        faults.push(format!("its documents are {states:?}"));
+    }
+
+    let kept = amount(&shop.order["total"]) - order.refunded;
+    let booked = sum(of_documents("amount_total_signed"));
+    if (booked - kept).abs() > Decimal::new(2, 2) {
+        faults.push(format!("{booked} is booked of {kept}"));
+    }
+
+    let kept_tax = amount(&shop.order["total_tax"]) - order.refunded_tax;
+    let booked_tax = sum(of_documents("amount_tax_signed"));
+    if (booked_tax - kept_tax).abs() > Decimal::new(3, 2) {
+        faults.push(format!("{booked_tax} of tax is booked of {kept_tax}"));
+    }
+
+    let places = shop.revenue().join("+");
+    if places.split('+').any(|place| !revenue.contains(&place)) {
+        faults.push(format!("its revenue is on {places}"));
+    }
+
+    // Other money is the accountant's to book.
+    let expected_money = if order.is_paid_by_card() {
+        kept
+    } else {
+        Decimal::ZERO
+    };
+    let money = sum(shop.payments());
+    if money != expected_money {
+        faults.push(format!("the card journal has {money} of {expected_money}"));
+    }
+
+    let unmatched = sum(of_documents("abs(amount_residual)"));
+    if order.is_paid_by_card() && unmatched > Decimal::new(2, 2) {
+        faults.push(format!("{unmatched} of its documents is not matched"));
+    }
+
+    faults
 }

@@ -17,7 +17,7 @@ use support::world::{World, on_both_databases};
 #[actix_web::test]
 async fn gateway_passes_the_conformance_suite() {
     let odoo = Odoo::start();
-    let gateways = Gateways::new(secrets(), Duration::from_mins(4), true);
+    let gateways = Gateways::new(secrets(&odoo), Duration::from_mins(4), true);
     let gateway = gateways
         .open(&connection(&odoo, odoo.address()))
         .expect("it is well configured");

@@ -113,7 +113,7 @@ on_postgres! {
         assert_eq!(shop.tenant.close_books(), "43.60");
     }
 
-    async fn an_unrelated_change_does_not_bring_back_what_staff_have_struck(world: World) {
+    async fn an_unrelated_change_does_not_bring_back_what_staff_have_removed(world: World) {
         let mut shop = Shop::open(&world);
         shop.buy(&[(MUG, 1), (BOOK, 1)]).await;
         let book = shop.tenant.odoo.id("sale_order_line WHERE name = '[BOOK] BOOK'");
@@ -265,7 +265,7 @@ on_postgres! {
         shop.buy(&[(MUG, 3)]).await;
         shop.ship(2).await;
         shop.refund("12.90", &[(MUG, 1)]).await;
-        shop.expect("sale 30.70", &[]);
+        shop.expect("sale 30.70", &["refunded_goods_unclear"]);
         assert_eq!(shop.shown().await["balance"]["items"][0]["assumedUnshipped"], true);
         assert_eq!(shop.tenant.close_books(), "-12.90 43.60");
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use reqwest::Url;
 use serde_json::{Value, json};
 
-use super::installation::{Process, create_template};
+use super::installation::{Chart, Process, create_template};
 use super::older;
 use super::variable::variable;
 use support::database::Database;
@@ -19,6 +19,7 @@ use support::raw::RawConnection;
 
 /// The Odoo of one test. Its database ends with this value.
 pub struct Odoo {
+    template: &'static Template,
     name: String,
     address: SocketAddr,
     /// `None` if it was running before the tests.
@@ -27,7 +28,10 @@ pub struct Odoo {
     pub database: Database,
 }
 
-/// The database that all others are copies of, and what `master_data.py` has stored in it.
+static GENERIC: OnceLock<Template> = OnceLock::new();
+static GERMAN: OnceLock<Template> = OnceLock::new();
+
+/// A database that the tests copy, and what `master_data.py` has stored in it.
 struct Template {
     url: Url,
     owner: String,
@@ -63,7 +67,13 @@ impl Template {
 impl Odoo {
     /// An Odoo with the master data of a small company, and no sale. Returns when it answers.
     pub fn start() -> Self {
-        let name = template().copy();
+        Self::start_with(Chart::Generic)
+    }
+
+    /// Like [`Odoo::start`], with this chart of accounts.
+    pub fn start_with(chart: Chart) -> Self {
+        let template = template(chart);
+        let name = template.copy();
         let (address, process) = if let Some(address) = variable("ODOO_ADDRESS") {
             (
                 address
@@ -76,7 +86,8 @@ impl Odoo {
             (process.address(), Some(process))
         };
         let odoo = Self {
-            database: template().neighbour(&name),
+            template,
+            database: template.neighbour(&name),
             name,
             address,
             process: RefCell::new(process),
@@ -106,21 +117,22 @@ impl Odoo {
 
     /// Its major version.
     pub fn version() -> u64 {
-        template().made["version"]
+        let in_use = GERMAN.get().unwrap_or_else(|| template(Chart::Generic));
+        in_use.made["version"]
             .as_u64()
             .expect("the version is a number")
     }
 
     /// The key of a user with the rights that docs/guides/odoo.md names.
-    pub fn key() -> &'static str {
-        template().made["service"]
+    pub fn key(&self) -> &'static str {
+        self.template.made["service"]
             .as_str()
             .expect("the key is text")
     }
 
     /// The id of the journal in which payments by card are booked.
-    pub fn card_journal() -> &'static Value {
-        &template().made["journal"]
+    pub fn card_journal(&self) -> &'static Value {
+        &self.template.made["journal"]
     }
 
     /// The options of a connection to it. Payments by card are booked.
@@ -133,7 +145,7 @@ impl Odoo {
         let mut options = json!({
             "database": self.name,
             "login": "service",
-            "journals": {"card": Self::card_journal()},
+            "journals": {"card": self.card_journal()},
             "skus": {"rounding": "ROUNDING", "shipping": "SHIPPING", "discount": "DISCOUNT"},
         });
         for (name, value) in more.as_object().expect("an object") {
@@ -182,7 +194,9 @@ impl Odoo {
 
     /// A request of the administrator, such as `sale.order/action_cancel`. It must succeed.
     pub fn staff(&self, method: &str, body: &Value) -> Value {
-        let key = template().made["staff"].as_str().expect("the key is text");
+        let key = self.template.made["staff"]
+            .as_str()
+            .expect("the key is text");
         if Self::version() < 19 {
             let mut response = self.post(
                 "/jsonrpc",
@@ -229,6 +243,13 @@ impl Odoo {
             .collect()
     }
 
+    /// The id of a record that Odoo has installed, by its external id, such as `account.1_account_8400`.
+    pub fn installed(&self, external_id: &str) -> i64 {
+        let entry = format!("ir_model_data WHERE module || '.' || name = '{external_id}'");
+        let id = self.lines("res_id", &entry).concat();
+        id.parse().unwrap_or_else(|_| panic!("no {external_id}"))
+    }
+
     /// The id of the newest row of a table, or of a table and a condition.
     pub fn id(&self, table: &str) -> i64 {
         self.lines("id", table)
@@ -240,7 +261,7 @@ impl Odoo {
 
 impl Drop for Odoo {
     fn drop(&mut self) {
-        template()
+        self.template
             .neighbour("postgres")
             .execute(&format!(r#"DROP DATABASE "{}" WITH (FORCE)"#, self.name));
         if let Some(process) = self.process.take() {
@@ -265,17 +286,22 @@ pub fn call_of(request: &Message) -> (String, String) {
     (model.to_owned(), method.to_owned())
 }
 
-fn template() -> &'static Template {
-    static TEMPLATE: OnceLock<Template> = OnceLock::new();
-    TEMPLATE.get_or_init(|| {
+fn template(chart: Chart) -> &'static Template {
+    let (template, url_variable) = match chart {
+        Chart::Generic => (&GENERIC, "ODOO_TEMPLATE"),
+        Chart::German => (&GERMAN, "ODOO_GERMAN_TEMPLATE"),
+    };
+
+    template.get_or_init(|| {
         let url = match variable("ODOO_ADDRESS") {
-            Some(_) => variable("ODOO_TEMPLATE").expect("ODOO_ADDRESS needs ODOO_TEMPLATE; see docs/testing.md"),
-            None => create_template(),
+            Some(_) => variable(url_variable)
+                .unwrap_or_else(|| panic!("ODOO_ADDRESS needs {url_variable}; see docs/testing.md")),
+            None => create_template(chart),
         };
         let query = "SELECT value::jsonb, pg_get_userbyid(datdba) AS owner FROM ir_config_parameter, pg_database \
                      WHERE key = 'order_service.tests' AND datname = current_database()";
         let mut row = Database::guest(&url).rows(query).pop().expect("master_data.py has run on the template");
         let owner = row["owner"].as_str().expect("a name is text").to_owned();
-        Template { url: url.parse().expect("ODOO_TEMPLATE is a URL"), owner, made: row["value"].take() }
+        Template { url: url.parse().expect("the template has a URL"), owner, made: row["value"].take() }
     })
 }

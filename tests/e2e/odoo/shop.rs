@@ -1,5 +1,6 @@
 //! A WooCommerce in front of the tenant: it keeps one order, changes it as the shop's staff do, and
-//! sends the webhooks. Each step ends when the service and Odoo have nothing left to do.
+//! sends the webhooks. Each step ends when the service and Odoo have nothing left to do, unless the
+//! shop works on a batch of orders.
 
 use std::collections::HashMap;
 
@@ -18,10 +19,10 @@ use support::world::{TENANT, World};
 
 const ORDER: &str = include_str!("../../payloads/woocommerce/26_prices_with_tax.json");
 pub const KEY: (&str, &str) = ("ORDERS_SECRET_WOO_API", "ck_1:cs_2");
-const SETTINGS: &str = r#"{"since":"2026-12-17","holdUntilPaid":["bacs"]}"#;
+pub const SETTINGS: &str = r#"{"since":"2026-12-17","holdUntilPaid":["bacs"]}"#;
 
 /// A product with its price including tax.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub struct Article {
     pub line_id: u32,
     pub sku: &'static str,
@@ -41,14 +42,31 @@ pub const BOOK: Article = Article {
     cents: 24_00,
     rate: 7,
 };
+/// The shipping line of a [new order](new_order).
+pub const SHIPPING: Article = Article {
+    line_id: 347,
+    sku: "DHL Paket",
+    cents: 4_90,
+    rate: 19,
+};
 
 impl Article {
     pub fn line(self, qty: i64) -> Value {
         let gross = Decimal::new(self.cents * qty, 2);
         let net = (gross / Decimal::new(100 + self.rate, 2)).round_dp(2);
         let [net, tax] = [net, gross - net].map(|amount| amount.to_string());
+        let taxes = if self.rate == 0 {
+            json!([])
+        } else {
+            json!([{"id": self.rate, "total": tax}])
+        };
         json!({"id": self.line_id, "name": self.sku, "method_title": self.sku, "sku": self.sku, "quantity": qty,
-            "subtotal": net, "total": net, "total_tax": tax, "taxes": [{"id": self.rate, "total": tax}]})
+            "subtotal": net, "total": net, "total_tax": tax, "taxes": taxes})
+    }
+
+    /// The same article for the same price, with another tax rate.
+    pub fn at_rate(self, rate: i64) -> Article {
+        Article { rate, ..self }
     }
 }
 
@@ -92,6 +110,9 @@ pub fn add_refund(
 ) -> Value {
     let line = |(article, qty): &(Article, i64)| {
         let mut line = article.line(-qty);
+        if article.sku == SHIPPING.sku {
+            line.as_object_mut().expect("an object").remove("quantity");
+        }
         line["meta_data"] =
             json!([{"key": "_refunded_item_id", "value": article.line_id.to_string()}]);
         line
@@ -100,7 +121,15 @@ pub fn add_refund(
         .as_array_mut()
         .expect("a list")
         .insert(0, json!({"id": id, "total": format!("-{amount}")}));
-    json!({"id": id, "amount": amount, "date_created_gmt": time, "line_items": goods.iter().map(line).collect::<Value>()})
+
+    let (shipping, goods): (Vec<_>, Vec<_>) = goods
+        .iter()
+        .partition(|(article, _)| article.sku == SHIPPING.sku);
+    json!({
+        "id": id, "amount": amount, "date_created_gmt": time, "refunded_payment": true,
+        "line_items": goods.into_iter().map(line).collect::<Value>(),
+        "shipping_lines": shipping.into_iter().map(line).collect::<Value>(),
+    })
 }
 
 /// The shop's REST API.
@@ -155,7 +184,8 @@ impl Behaviour for Api {
 
 pub struct Shop<'a> {
     pub world: &'a World,
-    woo: Woo,
+    /// Where the webhooks go.
+    pub woo: Woo,
     api: Scripted<Api>,
     inbox: Inbox,
     pub tenant: Tenant<'a>,
@@ -164,22 +194,13 @@ pub struct Shop<'a> {
     refunds: Vec<Value>,
     /// Counts the webhooks, and gives ids.
     clock: u32,
+    /// Whether a step ends with its webhook, so that the test lets many orders settle together.
+    pub is_in_batch: bool,
 }
 
 impl<'a> Shop<'a> {
     /// Connects a shop and an Odoo whose prices include tax.
     pub fn open(world: &'a World) -> Self {
-        let api = Scripted::<Api>::start();
-        let url = format!("http://{}", api.address());
-        let options = [
-            "--url",
-            &url,
-            "--api-key-env",
-            KEY.0,
-            "--settings",
-            SETTINGS,
-        ];
-        let woo = Woo::set_by_cli(world, &options, &[KEY, FAST[0]]);
         let tenant = Tenant::of(world);
         let taxes = [7, 19].map(|rate| {
             tenant
@@ -194,6 +215,23 @@ impl<'a> Shop<'a> {
             "product.product",
             &json!({"name": "BOOK", "default_code": "BOOK", "invoice_policy": "order"}),
         );
+        Self::in_front_of(world, tenant)
+    }
+
+    /// Connects a shop to a tenant, and leaves its Odoo as it is.
+    pub fn in_front_of(world: &'a World, tenant: Tenant<'a>) -> Self {
+        let api = Scripted::<Api>::start();
+        let url = format!("http://{}", api.address());
+        let options = [
+            "--url",
+            &url,
+            "--api-key-env",
+            KEY.0,
+            "--settings",
+            SETTINGS,
+        ];
+        let woo = Woo::set_by_cli(world, &options, &[KEY, FAST[0]]);
+
         Self {
             world,
             woo,
@@ -203,6 +241,56 @@ impl<'a> Shop<'a> {
             order: Value::Null,
             refunds: Vec::new(),
             clock: 1,
+            is_in_batch: false,
+        }
+    }
+
+    /// The URL of its API.
+    pub fn url(&self) -> String {
+        format!("http://{}", self.api.address())
+    }
+
+    /// The number of the order that the steps are about.
+    pub fn number(&self) -> String {
+        self.order["id"].to_string()
+    }
+
+    /// Makes the next steps be about an earlier order.
+    pub fn turn_to(&mut self, number: &str) {
+        let (order, refunds) = self.api.with(|api| api.orders[number].clone());
+        let newest_first = refunds.as_array().expect("a list");
+
+        self.order = order;
+        self.refunds = newest_first.iter().rev().cloned().collect();
+    }
+
+    /// Gives both addresses this name, and the order this e-mail address.
+    pub fn set_buyer(&mut self, first_name: &str, last_name: &str, email: &str) {
+        for address in ["billing", "shipping"] {
+            self.order[address]["first_name"] = json!(first_name);
+            self.order[address]["last_name"] = json!(last_name);
+        }
+        self.order["billing"]["email"] = json!(email);
+    }
+
+    /// Moves both addresses to this country.
+    pub fn set_country(&mut self, country: &str) {
+        for address in ["billing", "shipping"] {
+            self.order[address]["country"] = json!(country);
+        }
+    }
+
+    /// Makes the buyer a company, whose VAT number is in the checkout field `field`.
+    pub fn set_company(&mut self, name: &str, field: &str, vat_number: &str) {
+        self.order["billing"]["company"] = json!(name);
+        self.order["meta_data"] = json!([{"key": field, "value": vat_number}]);
+    }
+
+    /// Keeps the shipping at 4.90, with another tax rate.
+    pub fn set_shipping_rate(&mut self, rate: i64) {
+        self.order["shipping_lines"] = json!([SHIPPING.at_rate(rate).line(1)]);
+        if rate == 0 {
+            self.order["tax_lines"] = json!([]);
         }
     }
 
@@ -277,15 +365,38 @@ impl<'a> Shop<'a> {
         self.save().await;
     }
 
-    pub async fn refund(&mut self, amount: &str, goods: &[(Article, i64)]) {
+    /// Completes an order with cash on delivery, which the shop takes as its payment.
+    pub async fn collect_cash(&mut self) {
         let time = self.next_time();
-        self.refunds.push(add_refund(
-            &mut self.order,
-            self.clock.into(),
-            &time,
-            amount,
-            goods,
-        ));
+        self.order["status"] = json!("completed");
+        self.order["date_paid_gmt"] = time.clone();
+        self.order["date_completed_gmt"] = time;
+        self.save().await;
+    }
+
+    /// Refunds through the gateway.
+    pub async fn refund(&mut self, amount: &str, goods: &[(Article, i64)]) {
+        self.refund_with(amount, goods, |_| ()).await;
+    }
+
+    /// Presses *Refund manually*, which does not call the gateway.
+    pub async fn refund_manually(&mut self, amount: &str, goods: &[(Article, i64)]) {
+        let bypass_gateway = |refund: &mut Value| refund["refunded_payment"] = json!(false);
+        self.refund_with(amount, goods, bypass_gateway).await;
+    }
+
+    /// Like [`Shop::refund`], after a `change` of the refund as the API returns it.
+    pub async fn refund_with(
+        &mut self,
+        amount: &str,
+        goods: &[(Article, i64)],
+        change: impl FnOnce(&mut Value),
+    ) {
+        let time = self.next_time();
+        let mut refund = add_refund(&mut self.order, self.clock.into(), &time, amount, goods);
+        change(&mut refund);
+
+        self.refunds.push(refund);
         self.save().await;
     }
 
@@ -327,7 +438,10 @@ impl<'a> Shop<'a> {
         self.order["date_modified_gmt"] = self.next_time();
         self.store(&self.order, &self.refunds);
         self.send(&self.order).await;
-        self.settle().await;
+
+        if !self.is_in_batch {
+            self.settle().await;
+        }
     }
 
     /// Lets the API return an order with these refunds, which are oldest first.

@@ -163,7 +163,11 @@ impl Tenant<'_> {
 
     /// Returns all of the newest transfer, which is a replacement if that was a return.
     pub fn reverse_transfer(&self, qty: u32, tracking_number: &str) {
-        let picking = self.odoo.id("stock_picking");
+        self.take_back(self.odoo.id("stock_picking"), qty, tracking_number);
+    }
+
+    /// Returns all of the transfer with this id.
+    pub fn take_back(&self, picking: i64, qty: u32, tracking_number: &str) {
         self.create("stock.return.picking", &json!({"picking_id": picking}));
         self.press("stock.return.picking", "action_create_returns_all");
         self.validate(self.odoo.id("stock_picking"), qty, tracking_number);

@@ -16,8 +16,12 @@ async fn figures(tenant: &Tenant<'_>, warehouses: &[i64]) -> Result<Figures, Fai
         options: options.to_string(),
         ..connection
     };
-    let gateway =
-        Gateways::new(secrets(), std::time::Duration::from_mins(4), true).open(&connection)?;
+    let gateway = Gateways::new(
+        secrets(&tenant.odoo),
+        std::time::Duration::from_mins(4),
+        true,
+    )
+    .open(&connection)?;
     Ok(gateway.stock(&|_| ()).await?.expect("Odoo can be read"))
 }
 

@@ -42,12 +42,15 @@ pub struct Tenant<'a> {
 
 impl<'a> Tenant<'a> {
     pub fn of(world: &'a World) -> Self {
-        let odoo = Odoo::start();
+        Self::with_odoo(world, Odoo::start())
+    }
+
+    pub fn with_odoo(world: &'a World, odoo: Odoo) -> Self {
         let proxy = LossyProxy::to(odoo.address());
         let shop = world.caller(TENANT, "shop", &["orders:write", "payments:write"]);
         set(world, &connection(&odoo, proxy.address()));
         let config = Config {
-            secrets: secrets(),
+            secrets: secrets(&odoo),
             ..relay_config(world.database(), SETTINGS)
         };
         Self {
@@ -68,6 +71,38 @@ impl<'a> Tenant<'a> {
             ..connection(&self.odoo, self.proxy.address())
         };
         set(self.world, &connection);
+    }
+
+    /// The settings of a process that talks to Odoo.
+    pub fn process_settings(&self) -> [(&'static str, &'static str); 2] {
+        [FAST[0], (SECRET.0, self.odoo.key())]
+    }
+
+    /// The command line that makes the usual connection. Its words contain no blanks.
+    pub fn erp_set(&self) -> String {
+        let stored: Value = serde_json::from_str(&self.odoo.options()).expect("JSON");
+        format!(
+            "erp set --tenant {TENANT} --kind odoo --url http://{} --secret-env {} --database {} \
+             --journal card={} --login service --shipping-sku SHIPPING --rounding-sku ROUNDING",
+            self.proxy.address(),
+            SECRET.0,
+            stored["database"].as_str().expect("a name"),
+            self.odoo.card_journal(),
+        )
+    }
+
+    /// Runs `erp set` with these further options, and `erp check`. Returns what the check prints.
+    pub fn connect(&self, options: &[&str]) -> String {
+        let run = |command: &str, options: &[&str]| {
+            let arguments: Vec<&str> = command.split(' ').chain(options.iter().copied()).collect();
+            let database = self.world.database().url();
+            let output = process::run(database, &arguments, &self.process_settings());
+            assert!(output.status.success(), "{output:?}");
+            String::from_utf8([output.stdout, output.stderr].concat()).expect("it is text")
+        };
+
+        run(&self.erp_set(), options);
+        run("erp check", &["--tenant", TENANT])
     }
 
     /// Lets the service invoice shipped orders, and pay out refunds.
@@ -156,7 +191,7 @@ impl<'a> Tenant<'a> {
             "2020-01-01",
         ];
         let arguments = [&command, options].concat();
-        let settings = [&FAST[..1], SETTINGS, &[(SECRET.0, Odoo::key())]].concat();
+        let settings = [&self.process_settings()[..], SETTINGS].concat();
         process::run(self.world.database().url(), &arguments, &settings)
     }
 
@@ -214,15 +249,20 @@ impl<'a> Tenant<'a> {
 
     /// The warehouse ships so many pieces of a sale. Odoo makes a backorder of the rest.
     pub fn ship(&self, number: &str, qty: u32, tracking_number: &str) {
-        let sale = self
-            .odoo
-            .id(&format!("sale_order WHERE origin = 'web/{number}'"));
-        self.validate(
-            self.odoo
-                .id(&format!("stock_picking WHERE sale_id = {sale}")),
-            qty,
-            tracking_number,
-        );
+        self.validate(self.newest_transfer(number), qty, tracking_number);
+    }
+
+    /// The id of the sale of the order with this number.
+    pub fn sale_id(&self, number: &str) -> i64 {
+        self.odoo
+            .id(&format!("sale_order WHERE origin LIKE '%/{number}'"))
+    }
+
+    /// The id of the newest delivery or return of the order with this number.
+    pub fn newest_transfer(&self, number: &str) -> i64 {
+        let sale = self.sale_id(number);
+        self.odoo
+            .id(&format!("stock_picking WHERE sale_id = {sale}"))
     }
 
     /// The warehouse validates a transfer with so many pieces of each line.
@@ -292,9 +332,9 @@ pub fn connection(odoo: &Odoo, address: SocketAddr) -> Connection {
 }
 
 /// The secrets of a process that holds the keys of Odoo and the shop.
-pub fn secrets() -> Secrets {
+pub fn secrets(odoo: &Odoo) -> Secrets {
     Secrets::from_iter(
-        [(SECRET.0, Odoo::key()), super::shop::KEY]
+        [(SECRET.0, odoo.key()), super::shop::KEY]
             .map(|(name, key)| (name.to_owned(), key.to_owned())),
     )
 }

@@ -3,6 +3,7 @@
 mod document;
 mod errors_page;
 mod examples;
+mod guide;
 mod served;
 mod webhooks;
 
@@ -97,7 +98,7 @@ pub fn closed(document: &Value) -> Value {
 }
 
 /// The validation errors of `value` against a schema of the spec.
-fn faults(document: &Value, schema: &Value, value: &Value) -> Vec<String> {
+pub fn faults(document: &Value, schema: &Value, value: &Value) -> Vec<String> {
     faults_by(&validator(document, schema), value)
 }
 

@@ -20,7 +20,7 @@ use crate::commands::every_command::{
 use crate::workers::retention::{SPENT, age_where};
 use declared::Operation;
 use ledger::Ledger;
-use recipes::{READS, REJECTIONS, get};
+use recipes::{READS, REJECTIONS};
 use support::database::Dialect;
 use support::http::{Caller, Response, send};
 use support::transaction::{OpenTransaction, until_waiting};
@@ -103,7 +103,7 @@ impl Walk {
                     operation.name
                 )
             });
-            (recipe.before, get(recipe.path), recipe.needs)
+            (recipe.before, recipe.call, recipe.needs)
         };
         let names = take_steps(&operation.name, before, &self.client, self.world.database()).await;
         let powerless = triggers::powerless(&self.world, &operation, CLIENT);
@@ -251,7 +251,8 @@ impl Walk {
         contradiction.end();
         self.ledger
             .note(&working.operation, Code::InternalError, &failed);
-        working.ask(&self.client, KEY).await.expect(200);
+        let repaired = working.ask(&self.client, KEY).await;
+        assert!(repaired.status.is_success(), "{}", repaired.text());
     }
 
     /// Provokes the validation error and each operation's own rejections.

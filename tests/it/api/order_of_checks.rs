@@ -1,6 +1,6 @@
-//! A request with several errors gets the first in this order: 401, 403, the key, 415 and 413, a
-//! malformed body, then the claim. No response reveals more than the caller may know, and an error
-//! before the claim leaves the key free.
+//! A request with several errors gets the first in this order: 401, 403, the key, the query, 415
+//! and 413, a malformed body, then the claim. No response reveals more than the caller may know, and
+//! an error before the claim leaves the key free.
 
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -17,6 +17,7 @@ const FAULTS: &[(u16, &str)] = &[
     (401, "Unauthenticated"),
     (403, "Forbidden"),
     (400, "IdempotencyKeyInvalid"),
+    (400, "InvalidParameter"),
     (415, "UnsupportedMediaType"),
     (413, "PayloadTooLarge"),
     (400, "MalformedRequest"),
@@ -30,7 +31,8 @@ on_either_database! {
         let before = world.database().everything();
         for (number, (status, code)) in FAULTS.iter().enumerate() {
             let has = |name: &str| FAULTS[number..].iter().any(|(_, fault)| *fault == name);
-            let mut head = Head::new("POST", "/v1/orders");
+            let target = if has("InvalidParameter") { "/v1/orders?dryRun=true" } else { "/v1/orders" };
+            let mut head = Head::new("POST", target);
             if !has("Unauthenticated") {
                 let caller = if has("Forbidden") { &reader } else { &shop };
                 head = head.line(format!("Authorization: Bearer {}", caller.api_key().expect("it has one")));

@@ -3,6 +3,7 @@
 pub mod cancelled_at_erp;
 mod concurrency;
 pub mod every_command;
+mod from_erp;
 pub mod model;
 mod orders;
 mod orders_cancel;
@@ -14,4 +15,5 @@ mod resolution;
 mod round_trips;
 mod shipments;
 pub mod stock;
+mod stock_levels;
 mod without_http;

@@ -12,6 +12,7 @@ use support::conformance::{
 };
 use support::erp::{FakeErp, Step};
 use support::odoo::{self, FakeOdoo};
+use support::ports::UNREACHABLE;
 use support::process;
 use support::relay::{SECRET, remote};
 use support::tryton::{self, FakeTryton};
@@ -199,7 +200,7 @@ async fn webhook_responses_are_classified() {
             Err(Failure::Unreachable(_)) => "unreachable",
             Err(Failure::NotDelivered(_) | Failure::Crashed(_)) => "not delivered",
             Err(Failure::Unavailable { .. }) => "unavailable",
-            Err(Failure::Unknown(_)) => "unknown",
+            Err(Failure::Unknown(_) | Failure::NotListed) => "unknown",
             Err(Failure::NoDestination) => "nobody there",
             Err(Failure::StaleLookup) => "stale lookup",
         };
@@ -207,8 +208,8 @@ async fn webhook_responses_are_classified() {
     }
     // Each was one request: nothing below the relay tries again.
     assert_eq!(erp.requests("POST").len(), 40);
-    let gone = erp.url();
-    drop(erp);
+
+    let gone = format!("http://{UNREACHABLE}/orders");
     let gateway = gateways()
         .open(&connection("webhook", &gone))
         .expect("it is well configured");

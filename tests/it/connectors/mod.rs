@@ -5,6 +5,7 @@ mod gateways;
 mod hidden_records;
 mod odoo;
 mod proxy_responses;
+mod receivers;
 pub mod sales;
 mod sandbox;
 mod tryton;

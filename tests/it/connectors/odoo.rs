@@ -11,6 +11,7 @@ mod lookup;
 mod money;
 mod refunds;
 mod requests;
+mod revenue;
 mod versions;
 
 use super::sales::{self, delivery, name_of, small, submit_order};

@@ -73,7 +73,7 @@ pub fn name_of(failure: &Failure) -> &'static str {
         Failure::Unreachable(_) => "unreachable",
         Failure::NotDelivered(_) | Failure::Crashed(_) => "not delivered",
         Failure::Unavailable { .. } => "unavailable",
-        Failure::Unknown(_) => "unknown",
+        Failure::Unknown(_) | Failure::NotListed => "unknown",
         Failure::NoDestination => "nobody there",
         Failure::StaleLookup => "stale lookup",
     }

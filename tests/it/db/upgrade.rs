@@ -123,7 +123,15 @@ async fn assert_balances(saved: Saved, database: &Database, recording: &Value) {
     for expected in &balances {
         let caller = caller_of(text(&expected["tenant"]), &service, recording);
         let path = format!("/v1/orders/{}", text(&expected["orderId"]));
-        let order = caller.get(&path).await.expect(200).json();
+        let mut order = caller.get(&path).await.expect(200).json();
+
+        // Version 0.3.0 lacked these fields. Net paid follows from those that it had.
+        let balance = order["balance"].as_object_mut().expect("an object");
+        assert!(balance.remove("netPaid").is_some());
+        for name in ["reversed", "unreturned"] {
+            assert_eq!(balance.remove(name), Some(json!("0")));
+        }
+
         assert_eq!(
             order["balance"], expected["balance"],
             "{saved:?}, {dialect:?}: {}",

@@ -97,7 +97,7 @@ pub fn assert_shows(page: &str, texts: &[&str]) {
 on_both_databases! {
     async fn a_further_payment_is_recorded_once_and_releases_the_goods(world: World) {
         let fixture = Fixture::new(&world).await;
-        assert_eq!(values(&fixture.page().await, "direction"), ["returned"]);
+        assert_eq!(values(&fixture.page().await, "direction"), ["returned", "reversed"]);
         submit::<AmendOrder>(&world, &fixture.order_id, &mugs(5)).await;
         let balance = fixture.balance().await;
         assert_eq!([&balance["owed"], &balance["stopReason"]], ["-20", "underpaid"]);
@@ -151,6 +151,90 @@ on_both_databases! {
         fixture.record(&page, "viewer", "returned", "1").await.expect(403);
     }
 
+    async fn a_chargeback_stops_the_goods_until_a_further_payment(world: World) {
+        let fixture = Fixture::new(&world).await;
+        let page = fixture.page().await;
+        let form = |key, amount| [
+            ("key", key), ("direction", "reversed"), ("paymentId", values(&page, "paymentId")[0]), ("amount", amount),
+            ("reference", "dp_1"), ("reason", "Ms Lovelace disputes it"), ("netPaid", "30"),
+        ];
+        let path = format!("/desk/orders/{}/money", fixture.order_id);
+        fixture.operator.post(&path, &form("too-precise", "1.001")).await.expect(400);
+        fixture.operator.post(&path, &form("too-much", "31")).await.expect(409);
+        fixture.operator.post(&path, &form("chargeback", "30")).await.expect(303);
+
+        let balance = fixture.balance().await;
+        let fields = ["paid", "reversed", "netPaid", "owed", "stopReason"].map(|name| &balance[name]);
+        assert_eq!(fields, ["30", "30", "0", "-30", "payment_reversed"]);
+        assert_eq!(world.count("outbox WHERE kind = 'payment.reversed'"), 1);
+        let page = fixture.page().await;
+        assert_shows(&page, &["Payment reversed: 30.00 EUR", "Reversed</dt><dd>-30.00 EUR", "owes money again (30.00 EUR)"]);
+
+        fixture.record(&page, "won", "received", "30").await.expect(303);
+        assert_eq!(fixture.balance().await["mayShip"], true);
+        assert_eq!(world.count(r#"outbox WHERE payload LIKE '%"releasesHold":true%'"#), 1);
+        assert_eq!(world.count("issues"), 0);
+        assert_eq!(decisions(&world), ["record reversal", "record payment"]);
+
+        // The history keeps the reversal, but erasure removes its reason.
+        ManualRelay::new(&world, &[]).drain(&world).await;
+        let erase = ["erase", "--tenant", "acme", "--order", &fixture.order_id, "--reason", "asked"];
+        let output = support::process::run(world.database().url(), &erase, &[]);
+        assert!(output.status.success(), "{output:?}");
+        let auditor = world.caller(TENANT, "auditor", &["operations:read"]);
+        let history = auditor.get(&format!("/v1/orders/{}/history", fixture.order_id)).await.expect(200).json();
+        let mut events = history["events"].as_array().expect("a list").iter();
+        let reversal = events.find_map(|event| event.get("reversal")).expect("it is listed");
+        assert_eq!(json!([reversal["reference"], reversal["amount"], reversal["reason"]]), json!(["dp_1", "30", null]));
+    }
+
+    async fn the_method_of_a_further_payment_is_chosen_from_a_list(world: World) {
+        let fixture = Fixture::new(&world).await;
+        submit::<AmendOrder>(&world, &fixture.order_id, &mugs(5)).await;
+        world.database().execute(r#"UPDATE connections SET options = '{"journals":{"EUR:paypal":3,"USD:ach":4,"bacs":2,"card":1}}'"#);
+
+        let methods = ["card", "paypal", "bacs", "other"].map(|method| format!("<option>{method}</option>"));
+        assert_shows(&fixture.page().await, &[&format!("required>{}</select>", methods.concat())]);
+    }
+
+    async fn money_that_is_returned_later_belongs_to_its_refund(world: World) {
+        let fixture = Fixture::new(&world).await;
+        let refund = json!({"orderId": fixture.order_id, "amount": 9, "currency": "EUR", "returnedVia": "unknown"});
+        let created = fixture.shop.post("/v1/refunds", "refund", &refund).await.expect(201).json();
+        let path = format!("/desk/refunds/{}/return", created["refundId"].as_str().expect("an id"));
+        let page = fixture.page().await;
+        assert_shows(&page, &[&path]);
+        let rejected = fixture.record(&page, "unanswered", "returned", "9").await.expect(409);
+        assert_shows(&rejected.text(), &["It is not known yet how the money"]);
+        assert_eq!(world.count("refunds"), 1);
+        fixture.operator.post(&path, &[("key", "not-yet"), ("returnedVia", "none")]).await.expect(303);
+
+        let page = fixture.page().await;
+        assert_eq!(values(&page, "answer"), ["dashboard", "bank", "never"]);
+        assert_shows(&page, &["Payout of ref_", "<del>9.00 EUR</del>"]);
+        assert_eq!(fixture.balance().await["owed"], "9");
+
+        fixture.record(&page, "a-part", "returned", "5").await.expect(409);
+        fixture.record(&page, "all", "returned", "9").await.expect(303);
+        let balance = fixture.balance().await;
+        assert_eq!(["refunded", "netSale", "netPaid", "owed"].map(|name| &balance[name]), ["9", "21", "21", "0"]);
+        assert_eq!(world.count("issues"), 0);
+    }
+
+    async fn a_question_has_a_button_for_each_answer_and_none_that_closes_it(world: World) {
+        let fixture = Fixture::new(&world).await;
+        let refund = json!({"orderId": fixture.order_id, "amount": 9, "currency": "EUR", "returnedVia": "none"});
+        fixture.shop.post("/v1/refunds", "refund", &refund).await.expect(201);
+        let issues = fixture.operator.page("/desk/stuck").await;
+        assert_eq!(values(&issues, "outcome"), ["answer"]);
+
+        let path = format!("/desk/deliveries/{}/resolve", values(&issues, "issue")[0]);
+        let form = [("key", "voucher"), ("outcome", "answer"), ("subject", values(&issues, "subject")[0]), ("answer", "never")];
+        fixture.operator.post(&path, &form).await.expect(303);
+        assert_eq!(world.count("issues WHERE state = 'open'"), 0);
+        assert_shows(&fixture.operator.page("/desk/journal").await, &["question answered: It will not be returned"]);
+    }
+
     async fn shipping_unpaid_is_a_decision_of_its_own(world: World) {
         let fixture = Fixture::new(&world).await;
         submit::<AmendOrder>(&world, &fixture.order_id, &mugs(5)).await;
@@ -168,13 +252,13 @@ on_both_databases! {
         assert_eq!(fixture.balance().await["owed"], "0");
     }
 
-    async fn the_order_says_when_a_refunded_piece_was_assumed_unshipped(world: World) {
+    async fn a_refund_after_a_part_has_shipped_is_a_question_whose_answer_ships_the_rest(world: World) {
         let fixture = Fixture::new(&world).await;
         let items = |qty: u32| json!([{"lineId": "1", "qty": qty}]);
         let parcel = json!({"orderId": fixture.order_id, "externalShipmentId": "OUT/1", "items": items(2)});
         fixture.shop.post("/v1/shipments", "parcel", &parcel).await.expect(201);
         assert_eq!(fixture.balance().await["items"][0]["open"], "1");
-        assert!(!fixture.page().await.contains("We assumed"));
+        assert!(!fixture.page().await.contains("ship the rest"));
 
         let refund = json!({"orderId": fixture.order_id, "amount": 10, "currency": "EUR", "items": items(1)});
         fixture.shop.post("/v1/refunds", "refund", &refund).await.expect(201);
@@ -183,6 +267,26 @@ on_both_databases! {
             "assumedUnshipped": true,
         });
         assert_eq!(fixture.balance().await["items"], json!([line]));
-        assert_shows(&fixture.page().await, &["We assumed", "2 shipped", "1 credited"]);
+        let page = fixture.page().await;
+        assert_shows(&page, &["For delivered goods: ship the rest", "2 shipped", "1 credited"]);
+        assert!(!page.contains("We assumed"), "the question replaces the notice: {page}");
+
+        // The answer is part of the API, like the refund.
+        let clerk = world.caller(TENANT, "clerk", &["operations:manage", "operations:read"]);
+        let issues = clerk.get("/v1/stuck").await.expect(200).json();
+        let entry = &issues["deliveries"][0];
+        assert_eq!(entry["questions"][0]["answers"], json!(["shipped", "unshipped"]), "{issues}");
+        let path = format!("/v1/deliveries/{}/resolve", entry["deliveryId"].as_str().expect("an id"));
+        let answer = json!({"outcome": "answer", "answer": "shipped"});
+        clerk.post(&path, "broken", &answer).await.expect(200);
+
+        let line = json!({
+            "lineId": "1", "ordered": "3", "credited": "0", "shipped": "2", "returned": "0", "open": "1",
+            "assumedUnshipped": false,
+        });
+        let balance = fixture.balance().await;
+        assert_eq!((&balance["items"], &balance["netSale"]), (&json!([line]), &json!("20")));
+        assert_eq!(world.count("outbox WHERE kind = 'order.amended'"), 1);
+        assert_eq!(world.count("issues WHERE state = 'open'"), 0);
     }
 }

@@ -71,7 +71,7 @@ on_both_databases! {
         assert_shows(&operator.page("/desk").await, &[">Yes</span>"]);
         world.database().execute("UPDATE connections SET poll_fault = 'no access'");
         assert_shows(&operator.page("/desk").await, &[">Unknown</span>", "The ERP is not being read"]);
-        for kind in ["tryton", "webhook", "sandbox"] {
+        for kind in ["tryton", "webhook", "none"] {
             world.database().execute(&format!("UPDATE connections SET kind = '{kind}'"));
             assert_eq!(counts(&world), VerdictCounts { not_checked: 2, ..VerdictCounts::default() });
             assert_lists(&world, "verdict=agrees", &[]).await;

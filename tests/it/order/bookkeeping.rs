@@ -8,25 +8,28 @@ use std::time::Duration;
 use async_trait::async_trait;
 use model::ledger::DocumentKind;
 use model::sale::{
-    DocumentOrigin, DocumentStatus, ErpId, MoneyBooking, MoneyOrigin, MoneyStatus, NextInvoice,
-    OpenItem, Sale, SaleBooks, SaleDocument, SaleMoney, UnassignedMoney,
+    DocumentOrigin, DocumentStatus, ErpId, MisplacedRevenue, MoneyBooking, MoneyOrigin,
+    MoneyStatus, NextInvoice, OpenItem, Sale, SaleBooks, SaleDocument, SaleMoney, UnassignedMoney,
 };
 use order_service::connectors::{Failure, Gateway, MessageType, Outgoing, Receipt, Verification};
 use order_service::db::{Db, Pool, Timestamp};
 use order_service::idempotency::Retention;
 use order_service::issues;
+use order_service::order::differences::{Advice, advice};
 use order_service::outbox::State;
 use order_service::store::connection::{self, Destination};
+use order_service::store::order_check;
 use order_service::store::shop::OrderKey;
 use order_service::workers::erp_sync::check::Ours;
 use order_service::workers::erp_sync::plan;
 use order_service::workers::reconcile::{Event, Reconciler};
+use rust_decimal::Decimal;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::desk::repairs::Operator;
 use support::checks::{exported, open_sale, posted_invoice};
-use support::relay::relay_config;
+use support::relay::{relay_config, set};
 use support::world::{TENANT, World, on_both_databases, on_either_database};
 
 const BOOKKEEPING: &str = "order.settled";
@@ -64,6 +67,27 @@ impl<'a> PaidOrder<'a> {
         let refund = json!({"amount": 10, "currency": "EUR", "externalRefundId": "7"});
         let created = self.record("/v1/refunds", refund).await;
         created["refundId"].as_str().expect("an id").to_owned()
+    }
+
+    /// Refunds 10.00 EUR without the gateway, and returns our id of the refund.
+    async fn refund_manually(&self) -> String {
+        let refund = json!({
+            "amount": 10, "currency": "EUR", "externalRefundId": "7", "returnedVia": "unknown",
+        });
+        let created = self.record("/v1/refunds", refund).await;
+        created["refundId"].as_str().expect("an id").to_owned()
+    }
+
+    /// Resolves the order's entry in the list of issues, and returns the status of the response.
+    async fn resolve(&self, body: Value) -> u16 {
+        let scopes = ["operations:read", "operations:manage"];
+        let operator = self.world.caller(TENANT, "operator", &scopes);
+        let page = operator.get("/v1/stuck").await.expect(200).json();
+        let issue_id = page["deliveries"][0]["deliveryId"].as_str().expect("an id");
+
+        let key = hex::encode(Sha256::digest(format!("{issue_id} {body}")));
+        let path = format!("/v1/deliveries/{issue_id}/resolve");
+        operator.post(&path, &key, &body).await.status.as_u16()
     }
 
     /// Submits a command about the order, and lets its message arrive.
@@ -276,6 +300,65 @@ fn unassigned(amount: i32) -> UnassignedMoney {
 }
 
 on_both_databases! {
+    async fn drafts_that_wait_for_one_setting_share_one_issue_and_go_on_once_it_is_made(world: World) {
+        let [first, second] = exported(&world, ["Ada", "Bob"]).await;
+        let update = format!("UPDATE connections SET options = '{INVOICE_AND_PAY_OUT}'");
+        world.database().execute(&update);
+        let first = PaidOrder::pay(&world, first).await;
+        let second = PaidOrder { world: &world, id: second };
+        let payment = json!({"amount": 30, "currency": "EUR", "method": "card", "reference": "pi_2"});
+        second.record("/v1/payments", payment).await;
+
+        let waiting = |order: &PaidOrder<'_>, can_be_moved| {
+            let mut sale = Sale { money: None, ..order.sale() };
+            let draft = &mut books(&mut sale).documents[0];
+            (draft.status, draft.was_posted) = (DocumentStatus::Draft, false);
+            draft.details.misplaced = vec![MisplacedRevenue {
+                rate: 7.into(),
+                account: "8400".to_owned(),
+                product: "SHIPPING".to_owned(),
+                can_be_moved,
+            }];
+            sale
+        };
+        let open_issues = || world.count("issues WHERE state = 'open' AND code = 'setting_missing'");
+
+        // Closing the issue does not hide the next draft.
+        assert_eq!(first.check(&waiting(&first, false)), "agrees");
+        first.close_issues();
+        first.check(&waiting(&first, false));
+        assert_eq!(open_issues(), 0);
+        second.check(&waiting(&second, false));
+        first.check(&waiting(&first, false));
+        assert_eq!((open_issues(), world.count("issues")), (1, 1));
+
+        let operator = Operator::new(&world).await;
+        let list = operator.page("/desk/stuck").await;
+        assert!(list.contains("at 7 % would be booked on") && list.contains("--accept-revenue-account 7"), "{list}");
+        let page = operator.page(&format!("/desk/orders/{}", first.id)).await;
+        for part in ["a setting of the connection", "Checked: net sale, goods.", "Not checked: tax, net paid."] {
+            assert!(page.contains(part), "{part}: {page}");
+        }
+
+        let (db, _) = &mut first.load(None);
+        let due = |db: &mut Db| {
+            order_check::queue::due(db, TENANT, 10).expect("the database works").len()
+        };
+        assert_eq!(due(db), 0);
+        let erp = connection::find(db, TENANT, Destination::Erp).expect("the database works");
+        set(&world, &erp.expect("the tenant has an ERP"));
+        assert_eq!(due(db), 2);
+
+        first.check(&waiting(&first, true));
+        assert_eq!(first.messages(BOOKKEEPING), ["waiting"]);
+        first.end_messages("delivered");
+
+        first.check(&Sale { money: None, ..first.sale() });
+        assert_eq!(open_issues(), 1);
+        second.check(&Sale { money: None, ..second.sale() });
+        assert_eq!(world.count("issues"), 0);
+    }
+
     async fn a_rejected_step_is_asked_for_again_only_when_a_figure_changes(world: World) {
         let order = PaidOrder::with_bookkeeping(&world).await;
         let mut sale = order.uninvoiced_sale();
@@ -315,6 +398,50 @@ on_both_databases! {
 }
 
 on_either_database! {
+    async fn a_refund_of_only_the_tax_posts_nothing_and_is_shown_on_both_sides(world: World) {
+        let order = PaidOrder::with_bookkeeping(&world).await;
+        let taxed = r#"UPDATE order_lines SET document = replace(document, '"sku":"MUG"', '"sku":"MUG","taxes":[{"rate":"20","amount":"5"}]')"#;
+        world.database().execute(taxed);
+        let refund = json!({
+            "amount": 5, "currency": "EUR", "returnedVia": "bank",
+            "items": [{"lineId": "1", "qty": 0, "amount": 5}], "taxes": [{"rate": 20, "amount": 5}],
+        });
+        let created = order.record("/v1/refunds", refund).await;
+
+        let tax = |cents| Some([(Decimal::from(20), Decimal::new(cents, 2))].into_iter().collect());
+        let credited = order.credited_sale(created["refundId"].as_str().expect("an id"));
+        let mut sale = Sale { money: None, ..credited };
+        let [invoice, note] = &mut books(&mut sale).documents[..] else { panic!("it has two documents") };
+        invoice.taxes = tax(500);
+        (note.total, note.taxes) = (5.into(), tax(83));
+        (note.status, note.was_posted) = (DocumentStatus::Draft, false);
+
+        assert_eq!(order.check(&sale), "differs tax_differs");
+        assert_eq!(order.messages(BOOKKEEPING), [""; 0]);
+        order.assert_issue_says(&["cancel the refund's draft credit note", "25.00 EUR with no tax"]);
+
+        let check = world.shop().get(&format!("/v1/orders/{}/check", order.id)).await.expect(200).json();
+        assert_eq!(check["covers"], json!(["net_sale", "tax", "goods"]));
+        assert_eq!(check["notChecked"], json!(["net_paid"]));
+        assert_eq!(check["comparison"]["taxes"], json!([{"rate": "20", "shop": "0", "erp": "4.17"}]));
+        let page = Operator::new(&world).await.page(&format!("/desk/orders/{}", order.id)).await;
+        for part in ["At 20 %", "4.17 EUR", "Net paid", "are never checked"] {
+            assert!(page.contains(part), "{part}: {page}");
+        }
+
+        // Staff cancel the draft, reverse the invoice, and write a new one without tax.
+        let documents = &mut books(&mut sale).documents;
+        documents[1].status = DocumentStatus::Cancelled;
+        documents.push(SaleDocument {
+            kind: DocumentKind::CreditNote,
+            origin: DocumentOrigin::Staff { reverses_lines: true },
+            taxes: tax(500),
+            ..posted_invoice("RINV/2", 30.into())
+        });
+        documents.push(SaleDocument { taxes: tax(0), ..posted_invoice("INV/2", 25.into()) });
+        assert_eq!(order.check(&sale), "agrees");
+    }
+
     async fn a_step_that_its_message_has_not_achieved_is_an_issue(world: World) {
         let order = PaidOrder::with_bookkeeping(&world).await;
         let sale = order.uninvoiced_sale();
@@ -376,6 +503,83 @@ on_either_database! {
 
         money(&mut sale).bookings.push(booking(MoneyOrigin::Payout { refund_id }, -10));
         assert_eq!(order.check(&sale), "agrees");
+    }
+
+    async fn the_payout_of_a_manual_refund_waits_for_an_answer(world: World) {
+        let order = PaidOrder::with_bookkeeping(&world).await;
+        let refund_id = order.refund_manually().await;
+        let sale = order.credited_sale(&refund_id);
+        let answer = |answer: &str| json!({"outcome": "answer", "answer": answer});
+
+        assert_eq!(order.check(&sale), "agrees refund_return_unknown");
+        order.assert_issue_says(&["refund 7 (10.00 EUR)"]);
+        assert_eq!(order.resolve(json!({"outcome": "done", "reason": "tidy"})).await, 404);
+        assert_eq!(order.resolve(answer("same_money")).await, 404);
+
+        assert_eq!(order.resolve(answer("none")).await, 200);
+        assert_eq!(order.check(&sale), "agrees refund_not_returned");
+        assert!(order.messages(BOOKKEEPING).is_empty());
+
+        assert_eq!(order.resolve(answer("dashboard")).await, 200);
+        assert_eq!(order.check(&sale), "not_checked");
+        assert_eq!(order.messages(BOOKKEEPING), ["waiting"]);
+    }
+
+    async fn a_refund_by_bank_is_left_to_staff(world: World) {
+        let order = PaidOrder::with_bookkeeping(&world).await;
+        let refund_id = order.refund_manually().await;
+        let sale = order.credited_sale(&refund_id);
+        assert_eq!(order.check(&sale), "agrees refund_return_unknown");
+
+        let client = world.caller(TENANT, "clerk", &["payments:write"]);
+        let path = format!("/v1/refunds/{refund_id}/return");
+        client.post(&path, "bank", &json!({"returnedVia": "bank"})).await.expect(200);
+        assert_eq!(world.count("issues"), 0);
+        assert_eq!(order.check(&sale), "agrees");
+        assert!(order.messages(BOOKKEEPING).is_empty());
+    }
+
+    async fn staff_who_have_replaced_our_payment_are_asked_for_its_payout(world: World) {
+        let order = PaidOrder::with_bookkeeping(&world).await;
+        assert_eq!(order.check(&order.sale()), "agrees");
+        let refund_id = order.refund().await;
+        let mut sale = order.credited_sale(&refund_id);
+        money(&mut sale).bookings = vec![by_staff(30)];
+
+        assert_eq!(order.check(&sale), "differs payout_stopped");
+        order.assert_issue_says(&["staff must book the payout", "10.00 EUR", "'S00001 refund 7'"]);
+
+        money(&mut sale).bookings.push(by_staff(-10));
+        assert_eq!(order.check(&sale), "agrees");
+    }
+
+    async fn a_stopped_payout_does_not_hide_a_larger_difference(world: World) {
+        let order = PaidOrder::with_bookkeeping(&world).await;
+        let refund_id = order.refund().await;
+        let mut sale = order.credited_sale(&refund_id);
+        money(&mut sale).unassigned.push(unassigned(-4));
+        assert_eq!(order.check(&sale), "differs payout_stopped");
+
+        money(&mut sale).bookings.push(by_staff(30));
+        let result = order.check(&sale);
+        assert!(result.contains("payout_stopped") && result.contains("payment_differs"), "{result}");
+    }
+
+    async fn money_that_only_the_erp_has_is_to_be_recorded_if_the_customer_owes_it(world: World) {
+        let [id] = exported(&world, ["Ada"]).await;
+        let order = PaidOrder { world: &world, id };
+        let deposit = json!({"amount": 20, "currency": "EUR", "method": "card", "reference": "pi_1"});
+        order.record("/v1/payments", deposit).await;
+
+        let mut sale = order.sale();
+        money(&mut sale).bookings[0].amount = 20.into();
+        money(&mut sale).bookings.push(by_staff(10));
+        assert_eq!(order.check(&sale), "differs payment_differs");
+
+        let (_, ours) = order.load(Some(&sale));
+        let comparison = ours.facts.last.as_ref().expect("it was compared");
+        let advice = advice(&comparison.differences[0], comparison, &ours.facts.ledger);
+        assert_eq!(advice, Some(Advice::RecordPayment));
     }
 
     async fn a_chargeback_is_one_issue_on_the_newest_order_that_it_fits(world: World) {

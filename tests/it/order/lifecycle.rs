@@ -233,6 +233,60 @@ fn another_issue_hides_only_the_differences_that_it_can_explain() {
 }
 
 #[test]
+fn books_that_agree_end_only_a_rejected_change_that_they_can_show() {
+    use model::order::diff::{ChangedField, OrderChange};
+    use order_service::issues::{Issue, IssueCode, IssueList, IssueState};
+
+    let ledger = Ledger::from_stored(StoredLedger {
+        state: OrderState::Confirmed,
+        ..StoredLedger::new(order(2))
+    });
+    let comparison = read(&json!({
+        "shopNetSale": 1, "books": {"total": 1, "toInvoice": 1, "reversed": 0},
+    }));
+    let erp = Capabilities {
+        follows_desired_state: true,
+        ..Capabilities::ALL
+    };
+
+    for (field, stays_open) in [
+        (ChangedField::Quantity, false),
+        (ChangedField::ShippingAddress, true),
+        (ChangedField::Product, true),
+    ] {
+        let change = OrderChange {
+            field,
+            line: String::new(),
+            old: "1".to_owned(),
+            new: "2".to_owned(),
+        };
+        let issue = Issue::new(IssueCode::ChangeRejected).changes(&[change]);
+        let mut issues = IssueList(vec![(issue, IssueState::Open)]);
+
+        differences::review(
+            &mut issues,
+            &comparison,
+            &ledger,
+            erp,
+            false,
+            &BookkeepingProgress::COMPLETE,
+        );
+
+        assert_eq!(
+            issues.has_open(&[IssueCode::ChangeRejected]),
+            stays_open,
+            "{field:?}"
+        );
+    }
+
+    let rejected_hold = order_service::order::decision::hold_not_applied("no");
+    let mut issues = IssueList(vec![(rejected_hold, IssueState::Open)]);
+    let progress = BookkeepingProgress::COMPLETE;
+    differences::review(&mut issues, &comparison, &ledger, erp, false, &progress);
+    assert!(issues.has_open(&[IssueCode::ChangeRejected]), "a hold");
+}
+
+#[test]
 fn every_state_of_the_shop_has_exactly_one_result() {
     let mut cases = Vec::new();
     for (shop, ours) in pairs(Shop::ALL, Ours::ALL) {
@@ -412,7 +466,7 @@ impl ShopCase {
         )
     }
 
-    /// Whether it is refunded in full before its last parcel. The shop's status need not say so.
+    /// Whether it is fully refunded before its last parcel. The shop's status need not say so.
     fn is_refunded_early(self) -> bool {
         self.is_active()
             && self.refunds == Refunds::Full
@@ -460,6 +514,7 @@ impl ShopCase {
             reason: None,
             refunded_at: None,
             lines: Vec::new(),
+            returned_via: None,
         };
         let with_refunds = |refunds: Vec<ShopRefund>, snapshot| Snapshot {
             refund_ids: refunds.iter().map(|refund| refund.id.clone()).collect(),

@@ -37,6 +37,7 @@ const ODOO_LAYERS: &[&str] = &[
     "stock",
     "setup",
     "read",
+    "revenue",
     "rounding",
     "mapping",
     "master_data",

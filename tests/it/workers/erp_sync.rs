@@ -13,6 +13,8 @@ use support::world::{TENANT, World, on_either_database};
 
 mod check;
 mod cost;
+mod report_plans;
+mod reports;
 
 fn connect(world: &World, odoo: &FakeOdoo) -> Caller {
     let shop = world.caller(

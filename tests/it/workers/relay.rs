@@ -2,6 +2,7 @@
 
 mod cancel;
 mod clocks;
+mod desired_state;
 mod erp_crashes;
 mod frozen;
 mod killed;

@@ -2,6 +2,8 @@
 
 use model::sale::{DocumentOrigin, DocumentStatus};
 
+use crate::tax::Tax;
+
 /// The id of a document or of a booking.
 pub type Id = i64;
 
@@ -14,6 +16,8 @@ pub struct Books {
     /// The part of the posted credit notes that has turned out to take invoiced lines back, because
     /// the order was reduced afterwards.
     pub credit_for_lines: i64,
+    /// The tax of those lines, which need not be that of the credit notes.
+    pub tax_of_credited_lines: Tax,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +27,8 @@ pub struct Document {
     pub status: DocumentStatus,
     /// Below zero for a credit note.
     pub total: i64,
+    /// With the same sign as the total.
+    pub tax: Tax,
 }
 
 /// A payment or a payout.
@@ -109,6 +115,17 @@ impl Books {
         self.sum_of(Document::is_of_lines) - self.credit_for_lines
     }
 
+    /// The tax of the invoices less that of the credit notes, with drafts.
+    pub fn tax(&self) -> Tax {
+        self.documents.iter().map(|document| document.tax).sum()
+    }
+
+    /// The tax in [`Books::invoiced_lines`].
+    pub fn tax_of_invoiced_lines(&self) -> Tax {
+        let documents = self.documents.iter().filter(|one| one.is_of_lines());
+        documents.map(|document| document.tax).sum::<Tax>() - self.tax_of_credited_lines
+    }
+
     /// The sum of the sale's posted invoices.
     pub fn invoiced(&self) -> i64 {
         self.sum_of(|document| document.is_posted() && document.is_invoice_of_sale())
@@ -120,7 +137,12 @@ impl Books {
     }
 
     /// Does nothing if the total is zero.
-    pub fn add_document(&mut self, origin: DocumentOrigin, status: DocumentStatus, total: i64) {
+    pub fn add_document(
+        &mut self,
+        origin: DocumentOrigin,
+        status: DocumentStatus,
+        (total, tax): (i64, Tax),
+    ) {
         if total == 0 {
             return;
         }
@@ -131,6 +153,7 @@ impl Books {
             origin,
             status,
             total,
+            tax,
         });
     }
 

@@ -5,9 +5,9 @@ use model::booking::Booking;
 use model::ledger::{DocumentKind, Ledger, RefundEntry};
 use model::order::Order;
 use model::sale::{
-    Dispatch, DocumentOrigin, DocumentStatus, ErpId, MoneyBooking, MoneyOrigin, MoneyStatus,
-    NextInvoice, OpenItem, Sale, SaleBooks, SaleDocument, SaleLine, SaleMoney, SaleShipment,
-    SaleStatus, ShippedPart, UnassignedMoney,
+    Dispatch, DocumentDetails, DocumentOrigin, DocumentStatus, ErpId, MoneyBooking, MoneyOrigin,
+    MoneyStatus, NextInvoice, OpenItem, Sale, SaleBooks, SaleDocument, SaleLine, SaleMoney,
+    SaleShipment, SaleStatus, ShippedPart, UnassignedMoney,
 };
 use rust_decimal::Decimal;
 
@@ -16,13 +16,29 @@ use super::{Credit, ErpSale, whole};
 use crate::generator::{PRODUCTS, Product};
 use crate::shop::NAMES;
 use crate::snapshot::{PAYMENT_NAME, name_of_payout};
+use crate::tax::Tax;
 
 /// The sale's only customer, and that customer's account.
 const CUSTOMER: &str = "customer";
 
 impl Credit {
-    /// `None` if the whole refund is a repayment.
-    fn of(entry: &RefundEntry) -> Option<Credit> {
+    /// The credits of an order's refunds. A refund that is only a repayment has none.
+    fn all(ledger: &Ledger) -> Vec<Credit> {
+        if ledger.refunds().is_empty() {
+            return Vec::new();
+        }
+
+        // Like a real connector, this one gets a credit note's tax from the model. The oracle has
+        // arithmetic of its own.
+        let taxes = ledger.credit_taxes().unwrap_or_default();
+        let credits = ledger.refunds().iter().filter_map(|entry| {
+            let credit = taxes.iter().find(|one| std::ptr::eq(one.refund, entry));
+            Credit::of(entry, credit.map(|one| Tax::from_rates(&one.implied)))
+        });
+        credits.collect()
+    }
+
+    fn of(entry: &RefundEntry, tax: Option<Tax>) -> Option<Credit> {
         let amount = whole(entry.credited());
         if amount <= 0 {
             return None;
@@ -37,10 +53,15 @@ impl Credit {
             items.map(|item| whole(item.qty)).sum()
         });
 
+        let stated = entry.refund.taxes.iter().map(|tax| (tax.rate, tax.amount));
+        let has_stated_tax = !entry.refund.taxes.is_empty() && entry.credit_revision().is_none();
+
         Some(Credit {
             refund_id: entry.id.clone(),
             revision: entry.credit_revision(),
             amount,
+            tax: tax.unwrap_or(Tax::at_standard_rate(amount)),
+            stated_tax: has_stated_tax.then(|| Tax::from_rates(&stated.collect())),
             goods,
             returns,
         })
@@ -59,7 +80,7 @@ impl ErpSale {
     /// Gives the sale the order's lines, address and credits.
     pub fn follow(&mut self, ledger: &Ledger) {
         self.write_lines(ledger.order());
-        self.credits = ledger.refunds().iter().filter_map(Credit::of).collect();
+        self.credits = Credit::all(ledger);
         self.past.lost_change = 0;
 
         self.plan_delivery();
@@ -78,7 +99,7 @@ impl ErpSale {
     /// Adds the credit of one refund, in an ERP that cannot change what it has.
     pub fn add_refund(&mut self, entry: &RefundEntry) {
         self.credits.retain(|credit| credit.refund_id != entry.id);
-        self.credits.extend(Credit::of(entry));
+        self.credits.extend(Credit::of(entry, None));
 
         self.plan_delivery();
         self.plan_credit_notes();
@@ -127,11 +148,8 @@ impl ErpSale {
     /// Executes one step of the bookkeeping, without any check of its own.
     pub fn book(&mut self, step: &Booking) {
         match step {
-            Booking::CreateInvoice => {
-                let total = self.to_invoice();
-                self.books
-                    .add_document(DocumentOrigin::Sale, DocumentStatus::Draft, total);
-            }
+            Booking::CreateInvoice => self.draft_invoice(),
+            Booking::ApplySettings { .. } => unreachable!("every line has a tax and its account"),
             Booking::AddRounding { .. } => unreachable!("whole euros need no rounding"),
             Booking::Post { document, .. } => self.post(id_of(document)),
             Booking::PayOut(payout) => {
@@ -151,6 +169,38 @@ impl ErpSale {
         }
     }
 
+    /// Whether this step posts an invoice that staff have changed, or a credit note that lacks the
+    /// tax which the shop has stated.
+    pub fn is_wrong_posting(&self, step: &Booking) -> bool {
+        /// Rounding explains no gap of more cents than this.
+        const CENTS: i64 = 50;
+
+        let Booking::Post { document, .. } = step else {
+            return false;
+        };
+        let mut documents = self.books.documents.iter();
+        let draft = documents.find(|one| one.id == id_of(document)).unwrap();
+
+        if draft.origin == DocumentOrigin::Sale {
+            let lines = self.tax_of_lines_as_sent();
+            let credited: Tax = self.credits.iter().map(|credit| credit.tax).sum();
+            let has_changed_tax = !self.tax().is_near(lines, CENTS)
+                && !self.books.tax().is_near(lines - credited, CENTS);
+            return has_changed_tax || self.books.net() != self.net_as_sent();
+        }
+
+        // Once all tax is credited, only the sum of the credit notes matters.
+        if self.books.net() <= 0 || self.books.tax().0[0] <= CENTS {
+            return false;
+        }
+        self.credits.iter().any(|credit| {
+            let is_its_note =
+                credit.refund_id.as_ref() == draft.refund_id() && credit.amount == -draft.total;
+            let stated = credit.stated_tax;
+            is_its_note && stated.is_some_and(|stated| !stated.is_near(-draft.tax, CENTS))
+        })
+    }
+
     fn post(&mut self, id: Id) {
         let has_lost_invoice = self.lacks_lost_invoice();
         let mut documents = self.books.documents.iter_mut();
@@ -161,6 +211,8 @@ impl ErpSale {
     }
 
     fn write_lines(&mut self, order: &Order) {
+        let old_lines = (self.price, self.tax_of_lines_as_sent());
+
         for product in PRODUCTS {
             let line = order.line(NAMES[product]);
             self.ordered[product] = line.map_or(0, |line| whole(line.qty));
@@ -170,11 +222,10 @@ impl ErpSale {
         }
 
         // A draft invoice has the old lines.
-        let price = whole(order.gross().unwrap());
-        if price != self.price {
+        self.price = whole(order.gross().unwrap());
+        if (self.price, self.tax_of_lines_as_sent()) != old_lines {
             self.books.delete_drafts();
         }
-        self.price = price;
 
         let city = order.shipping_address.as_ref().unwrap().city.as_ref();
         self.address = city.unwrap().parse().unwrap();
@@ -189,7 +240,7 @@ impl ErpSale {
             let dropped = self.edits.dropped[product].min(not_on_delivery);
 
             self.edits.dropped[product] = dropped;
-            self.edits.struck[product] = self.edits.struck[product].min(dropped);
+            self.edits.removed[product] = self.edits.removed[product].min(dropped);
             self.open[product] = to_ship[product] - dropped;
         }
     }
@@ -218,14 +269,26 @@ impl ErpSale {
                     refund_id: credit.refund_id.unwrap(),
                     revision: credit.revision,
                 };
-                self.draft_credit_note(origin, credit.amount - covered);
+                self.draft_credit_note(
+                    origin,
+                    credit.amount - covered,
+                    (credit.amount, credit.tax),
+                );
             }
         }
 
-        let invoiced_too_much = (self.books.invoiced_lines() - self.total()).max(0);
+        let invoiced_too_much = self.books.invoiced_lines() - self.total();
+        if invoiced_too_much <= 0 {
+            return;
+        }
+
+        let tax = -self.tax_to_invoice();
         let covered = spare.min(invoiced_too_much);
         self.books.credit_for_lines += covered;
-        self.draft_credit_note(DocumentOrigin::Correction, invoiced_too_much - covered);
+        self.books.tax_of_credited_lines += tax.share(covered, invoiced_too_much);
+
+        let rest = invoiced_too_much - covered;
+        self.draft_credit_note(DocumentOrigin::Correction, rest, (invoiced_too_much, tax));
     }
 
     fn has_note(&self, credit: &Credit) -> bool {
@@ -239,13 +302,18 @@ impl ErpSale {
         refund_id.is_some_and(|id| !self.edits.deleted_notes.contains(id))
     }
 
-    fn draft_credit_note(&mut self, origin: DocumentOrigin, mut amount: i64) {
+    /// Drafts a credit note for `amount` of a `credit`, with that share of the credit's tax.
+    fn draft_credit_note(&mut self, origin: DocumentOrigin, amount: i64, credit: (i64, Tax)) {
+        let (whole_credit, tax) = credit;
+
         // A cancelled sale is credited only as far as it is invoiced.
-        if self.is_cancelled {
-            amount = amount.min(self.books.net()).max(0);
-        }
-        self.books
-            .add_document(origin, DocumentStatus::Draft, -amount);
+        let invoiced = self.books.net();
+        let note = if self.is_cancelled && amount >= invoiced {
+            (-invoiced.max(0), -self.books.tax())
+        } else {
+            (-amount, -tax.share(amount, whole_credit))
+        };
+        self.books.add_document(origin, DocumentStatus::Draft, note);
     }
 }
 
@@ -289,6 +357,7 @@ impl ErpSale {
             returns: Some(returns.collect()),
             books: has_books.then(|| self.report_books()),
             money: has_books.then(|| self.report_money()),
+            unreported: Vec::new(),
         }
     }
 
@@ -423,6 +492,8 @@ fn report_document(document: &Document) -> SaleDocument {
         is_collective: false,
         day: None,
         total: document.total.abs().into(),
+        taxes: Some(document.tax.share(document.total.signum(), 1).by_rate()),
+        details: DocumentDetails::default(),
     }
 }
 

@@ -2,9 +2,10 @@
 
 use model::sale::{DocumentOrigin, DocumentStatus};
 
-use super::books::{Id, Journal, Memo};
+use super::books::{Document, Id, Journal, Memo};
 use super::{ErpSale, Movement};
 use crate::generator::{Accuracy, Direction, ErpEdit, Link, PRODUCTS, Pieces, Product};
+use crate::tax::Tax;
 
 const DISCOUNT: i64 = 4;
 
@@ -28,9 +29,7 @@ impl ErpSale {
     /// Invoices what is left to invoice, and posts all drafts.
     pub fn invoice(&mut self) {
         let invoiced_before = self.books.invoiced();
-        let total = self.to_invoice();
-        self.books
-            .add_document(DocumentOrigin::Sale, DocumentStatus::Draft, total);
+        self.draft_invoice();
         self.books.post_drafts();
 
         self.past.is_invoiced_anew |= self.books.invoiced() > invoiced_before;
@@ -43,7 +42,18 @@ impl ErpSale {
     }
 
     /// Posts a credit note of this amount. For an amount below zero, takes that much credit back.
+    ///
+    /// It has the standard rate, unless it reverses all that is invoiced.
     pub fn credit(&mut self, amount: i64) {
+        let tax = if amount == self.books.net() {
+            self.books.tax()
+        } else {
+            Tax::at_standard_rate(amount)
+        };
+        self.credit_with_tax(amount, tax);
+    }
+
+    fn credit_with_tax(&mut self, amount: i64, tax: Tax) {
         let origin = if amount < 0 {
             DocumentOrigin::ReversedCredit
         } else {
@@ -52,7 +62,7 @@ impl ErpSale {
             }
         };
         self.books
-            .add_document(origin, DocumentStatus::Posted, -amount);
+            .add_document(origin, DocumentStatus::Posted, (-amount, -tax));
     }
 
     pub fn edit(&mut self, edit: ErpEdit) {
@@ -67,10 +77,11 @@ impl ErpSale {
             _ if self.is_cancelled => {}
             ErpEdit::Discount if !is_invoiced => self.edits.discount = DISCOUNT,
             ErpEdit::AddLine => self.edits.has_added_line = true,
-            ErpEdit::Strike(product) if ready[product] > 0 => {
+            ErpEdit::ChangeTax(product) if !is_invoiced => self.set_other_rate(product, true),
+            ErpEdit::RemovePiece(product) if ready[product] > 0 => {
                 self.open[product] -= 1;
                 self.edits.dropped[product] += 1;
-                self.edits.struck[product] += 1;
+                self.edits.removed[product] += 1;
             }
             ErpEdit::DropDelivery if ready != [0, 0] => {
                 for product in PRODUCTS {
@@ -88,6 +99,62 @@ impl ErpSale {
         }
     }
 
+    /// Changes the tax of a product on the sale, and on its draft invoice.
+    fn set_other_rate(&mut self, product: Product, has_other_rate: bool) {
+        let tax_before = self.tax();
+        self.edits.has_other_rate[product] = has_other_rate;
+        let change = self.tax() - tax_before;
+
+        let mut documents = self.books.documents.iter_mut();
+        if let Some(draft) = documents.find(|one| !one.is_posted() && one.is_invoice_of_sale()) {
+            draft.tax += change;
+        }
+    }
+
+    /// Cancels the draft credit note of a refund, for good.
+    pub fn cancel_draft_note(&mut self, refund_id: &str) {
+        let documents = &mut self.books.documents;
+        let is_its_draft =
+            |one: &Document| !one.is_posted() && one.refund_id().is_some_and(|id| id == refund_id);
+
+        if documents.iter().any(is_its_draft) {
+            documents.retain(|one| !is_its_draft(one));
+            self.edits.deleted_notes.push(refund_id.to_owned());
+        }
+    }
+
+    /// Makes invoices less credit notes come to `net` with this `tax`. Nothing posted is changed.
+    pub fn correct_tax(&mut self, net: i64, tax: Tax) {
+        for product in PRODUCTS {
+            self.set_other_rate(product, false);
+        }
+        self.invoice();
+
+        let too_much = self.books.net() - net;
+        let too_much_tax = self.books.tax() - tax;
+        if too_much != 0 {
+            self.credit_with_tax(too_much, too_much_tax);
+            return;
+        }
+        if too_much_tax.is_near(Tax::default(), 5) {
+            return;
+        }
+
+        // Only the tax is wrong, so staff reverse the invoice and write it again.
+        let total = self.books.invoiced_lines().max(1);
+        let old_tax = self.books.tax_of_invoiced_lines();
+        let reversal = DocumentOrigin::Staff {
+            reverses_lines: true,
+        };
+        for (origin, amount) in [
+            (reversal, (-total, -old_tax)),
+            (DocumentOrigin::Sale, (total, old_tax - too_much_tax)),
+        ] {
+            self.books
+                .add_document(origin, DocumentStatus::Posted, amount);
+        }
+    }
+
     fn delete_newest_credit_note(&mut self) {
         let documents = &mut self.books.documents;
         let Some(place) = documents.iter().rposition(|one| one.refund_id().is_some()) else {
@@ -100,10 +167,10 @@ impl ErpSale {
         }
     }
 
-    /// Puts what staff have dropped or struck on the delivery again.
+    /// Puts what staff have dropped or removed on the delivery again.
     pub fn undo_edits_of_goods(&mut self) {
         self.edits.dropped = [0, 0];
-        self.edits.struck = [0, 0];
+        self.edits.removed = [0, 0];
         self.open = self.to_ship();
     }
 
@@ -111,7 +178,7 @@ impl ErpSale {
     pub fn undo_edits_of_books(&mut self) {
         self.edits.discount = 0;
         self.edits.has_added_line = false;
-        self.edits.struck = [0, 0];
+        self.edits.removed = [0, 0];
 
         let right_net = if self.is_cancelled {
             0
@@ -265,11 +332,12 @@ impl ErpSale {
 
     /// Enters a lost invoice again in place of any draft, without sending it.
     pub fn enter_lost_invoice(&mut self, total: i64) {
+        let tax = self.tax_of_lines_as_sent().share(total, self.price);
         let books = &mut self.books;
         books
             .documents
             .retain(|document| document.is_posted() || !document.is_invoice_of_sale());
-        books.add_document(DocumentOrigin::Sale, DocumentStatus::Posted, total);
+        books.add_document(DocumentOrigin::Sale, DocumentStatus::Posted, (total, tax));
 
         self.past.is_invoiced_anew = true;
     }

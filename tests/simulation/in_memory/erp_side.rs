@@ -76,10 +76,13 @@ impl Service {
         };
 
         for number in 1..=MAX_STEPS {
-            let next = next_booking(&self.ledger, &sale.report(true), &options);
+            let next = self.next_booking(&sale.report(true), &options);
             let NextBooking::Book(step) = next else {
                 return true;
             };
+
+            // While messages are on their way, the ledger is right and the sale's lines are not.
+            sale.past.has_wrong_posting |= self.outbox.is_empty() && sale.is_wrong_posting(&step);
             sale.book(&step);
 
             if lost_response == Some(number) {
@@ -91,6 +94,22 @@ impl Service {
         }
 
         panic!("the bookkeeping does not end: {sale:?}");
+    }
+
+    fn next_booking(&self, sale: &Sale, options: &BookingOptions) -> NextBooking {
+        if self.bug != Some(Bug::PostsWrongTax) {
+            return next_booking(&self.ledger, sale, options);
+        }
+
+        let mut without_tax = sale.clone();
+        for document in without_tax
+            .books
+            .iter_mut()
+            .flat_map(|one| &mut one.documents)
+        {
+            document.taxes = None;
+        }
+        next_booking(&self.ledger, &without_tax, options)
     }
 
     /// Delivers the outbox. Refunds have a queue of their own, so other messages overtake them.
@@ -262,7 +281,7 @@ impl Service {
     /// Queues a request if a step is missing, unless the same request was the last message.
     fn queue_bookkeeping(&mut self, sale: &Sale, comparison: &Comparison) -> BookkeepingProgress {
         let options = self.booking_options(sale, Some(comparison));
-        let step = match next_booking(&self.ledger, sale, &options) {
+        let step = match self.next_booking(sale, &options) {
             NextBooking::Book(step) => step,
             NextBooking::Stop(obstacles) => {
                 let issues = bookkeeping::issues(&obstacles, &self.ledger, sale);

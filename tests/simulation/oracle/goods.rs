@@ -103,3 +103,11 @@ pub fn is_shipment_lost(shop: &Shop, sale: &ErpSale) -> bool {
         .iter()
         .any(|&product| lost[product] > 0 && sale.shipped(product) < shop.ordered[product])
 }
+
+/// Whether a refund names a product of which a piece has left at some time.
+pub fn is_shipped_line_refunded(shop: &Shop, sale: &ErpSale) -> bool {
+    PRODUCTS.iter().any(|&product| {
+        let has_shipped = sale.shipped(product).max(sale.past.shipped[product]) > 0;
+        has_shipped && shop.refunded_pieces(product) > 0
+    })
+}

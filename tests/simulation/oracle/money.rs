@@ -2,8 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use order_service::issues::IssueCode;
+
 use crate::erp::books::Memo;
 use crate::erp::{ErpSale, Movement};
+use crate::generator::ManualReturn;
+use crate::snapshot::name_of_payout;
 use crate::world::World;
 
 /// Whether the ERP's money is neither what the shop has had, nor that without some of the payments
@@ -70,13 +74,39 @@ fn is_for_service(world: &World, sale: &ErpSale, movement: &Movement) -> bool {
     }
 
     // A payout leaves the journal of our payment, which a bank transfer does not.
-    world.setup.pays_out && sale.past.has_booked_payment && !world.transfers.contains(movement)
+    let is_by_bank = world.transfers.contains(movement)
+        || refunds_by(world, ManualReturn::Bank).any(|name| name == movement.name);
+    world.setup.pays_out && sale.past.has_booked_payment && !is_by_bank
+}
+
+/// The names that the payouts would have of the refunds whose money has gone this way.
+fn refunds_by(world: &World, how: ManualReturn) -> impl Iterator<Item = String> {
+    let refunds = world.shop.refunds.iter();
+    refunds
+        .filter(move |refund| refund.by_hand == Some(how))
+        .map(|refund| name_of_payout(&refund.tick.to_string()))
+}
+
+/// Whether the service has paid out a refund that went back by bank, or not at all.
+pub fn is_unmoved_money_paid_out(world: &World, sale: &ErpSale) -> bool {
+    let by_bank = refunds_by(world, ManualReturn::Bank);
+    let mut unmoved = by_bank.chain(refunds_by(world, ManualReturn::NotAtAll));
+
+    unmoved.any(|name| {
+        sale.books.posted_money().any(
+            |booking| matches!(&booking.memo, Memo::OurPayout(id) if name_of_payout(id) == name),
+        )
+    })
 }
 
 /// Whether nothing has happened that excuses a difference in money.
 pub fn is_left_to_service(world: &World, sale: &ErpSale) -> bool {
-    let past = &sale.past;
-    !past.have_staff_booked_money && !past.was_restored && world.shop.deleted_payouts == 0
+    let awaits_answer = world.service.issues.has_open(&[
+        IssueCode::RefundReturnUnknown,
+        IssueCode::RefundMayBeReversal,
+    ]);
+
+    !awaits_answer && world.has_only_service_booked(sale)
 }
 
 /// Whether a payout of the service has taken the payouts above all that the shop has ever reported.

@@ -3,7 +3,8 @@
 use model::comparison::{ComparisonContext, compare};
 use model::ledger::DocumentKind;
 use model::sale::{
-    Dispatch, DocumentOrigin, DocumentStatus, ErpId, Sale, SaleBooks, SaleDocument, SaleLine,
+    Dispatch, DocumentDetails, DocumentOrigin, DocumentStatus, ErpId, Sale, SaleBooks,
+    SaleDocument, SaleLine,
 };
 use order_service::connectors;
 use order_service::db::Db;
@@ -83,6 +84,8 @@ pub fn posted_invoice(number: &str, total: Decimal) -> SaleDocument {
         is_collective: false,
         day: None,
         total,
+        taxes: None,
+        details: DocumentDetails::default(),
     }
 }
 
@@ -125,6 +128,7 @@ pub fn check(world: &World, order_id: &str, invoice: &str, total: &str) {
         comparison: Some(comparison),
         checked_at: db.now().ok(),
         due_at: None,
+        invoicing_waits_for: None,
     };
     order_check::save(db, TENANT, &row, &check).expect("the database works");
 }

@@ -33,7 +33,9 @@ impl Trial<'_> {
             MessageType::OrderCreated
             | MessageType::OrderReplaced
             | MessageType::OrderReopened
-            | MessageType::OrderAmended => (
+            | MessageType::OrderAmended
+            | MessageType::OrderHeld
+            | MessageType::OrderReleased => (
                 "order",
                 format!(
                     r#""order":{{"customerId":"cus_1","items":[{{"sku":"{sku}","qty":2}}],"currency":"EUR"}}"#
@@ -48,6 +50,10 @@ impl Trial<'_> {
                 "payment",
                 r#""payment":{"paymentId":"pay_1","amount":"19","currency":"EUR","method":"card"}"#
                     .to_owned(),
+            ),
+            MessageType::PaymentReversed => (
+                "reversal",
+                r#""reversal":{"reference":"dp_1","amount":"19","paymentId":"pay_1"}"#.to_owned(),
             ),
             MessageType::RefundCreated | MessageType::RefundWithdrawn => (
                 "refund",

@@ -19,6 +19,7 @@ pub mod process;
 pub mod proxy;
 pub mod raw;
 pub mod relay;
+pub mod samples;
 pub mod scripted;
 pub mod settings;
 pub mod smtp;

@@ -8,8 +8,10 @@ use serde_json::{Value, json};
 
 mod books;
 mod changes;
+mod customers;
 mod external_ids;
 mod polled;
+mod revenue;
 mod totals;
 
 pub use books::Match;
@@ -47,6 +49,7 @@ const COLUMNS: &[&str] = &[
     "origin",
     "date_order",
     "pricelist_id/.id",
+    "payment_term_id/.id",
     "message_ids/model",
     "message_ids/message_type",
     "message_ids/subtype_id/id",
@@ -81,12 +84,15 @@ const COLUMNS: &[&str] = &[
     "invoice_date",
     "invoice_origin",
     "narration",
+    "invoice_payment_term_id/.id",
+    "invoice_cash_rounding_id/.id",
     "invoice_line_ids/product_id/.id",
     "invoice_line_ids/name",
     "invoice_line_ids/quantity",
     "invoice_line_ids/price_unit",
     "invoice_line_ids/discount",
     "invoice_line_ids/tax_ids/.id",
+    "invoice_line_ids/account_id/.id",
 ];
 
 /// The server.
@@ -134,6 +140,11 @@ pub struct Odoo {
     pub discount: u32,
     /// Whether tax is rounded per order (the default of a new company) instead of per line.
     pub rounds_globally: bool,
+    /// Whether its revenue accounts belong to rates, as in a German chart of accounts. It then also
+    /// has the products BOOK and SHIP7, whose tax is 7 %.
+    pub ties_accounts_to_rates: bool,
+    /// The id of every customer's payment terms. Those with the id 2 have an early-payment discount.
+    pub payment_terms: Option<u32>,
 }
 
 impl FakeOdoo {
@@ -286,6 +297,8 @@ impl Odoo {
             }
             "create" if model == "sale.advance.payment.inv" => Ok(json!([1])),
             "create_invoices" => Ok(self.create_invoice()),
+            "get_product_accounts" => Ok(revenue::accounts_of_product(&sent["ids"][0])),
+            "write" if sent["vals"]["invoice_line_ids"].is_array() => Ok(self.write_rows(sent)),
             "action_post" => Ok(self.post_document(sent)),
             "reconcile" => Ok(self.reconcile(sent)),
             "read" if model == "account.move" => {
@@ -355,6 +368,11 @@ impl Odoo {
         };
         let unit = |id: u32, family: &str, factor: f64, rounding: f64| json!({"id": id, "parent_path": family, "factor": factor, "rounding": rounding});
         let all = match model {
+            "res.partner" => return self.find_customers(&domain[0]),
+            "account.payment.term" => json!([{"id": 2}]),
+            "account.fiscal.position" => return revenue::fiscal_positions(domain),
+            "account.fiscal.position.account" => revenue::replaced_accounts(),
+            "product.product" if self.ties_accounts_to_rates => return revenue::products(domain),
             "product.product" => json!([
                 product(1, "ABC"), product(2, "TEE"), product(3, "TWICE"), product(4, "TWICE"), product(5, "SHIP"),
                 {"id": 6, "default_code": "COFFEE", "uom_id": [12, "kg"]}, product(7, "ROUNDING"), product(8, "COUPON"),
@@ -369,8 +387,7 @@ impl Odoo {
                 .map(|(id, name, rate, included)| json!({"id": id, "name": name, "amount": f64::from(*rate), "price_include": included}))
                 .collect(),
             "product.pricelist" => json!([{"id": 2, "name": "Default", "currency_id": [126, "EUR"]}]),
-            "res.company" => json!([{"id": 1, "name": "Acme", "currency_id": [126, "EUR"]}]),
-            "account.fiscal.position" => json!([{"id": 3}]),
+            "res.company" => json!([{"id": 1, "name": "Acme", "currency_id": [126, "EUR"], "country_code": "DE"}]),
             "account.journal" => json!([{"id": 6}, {"id": 7}]),
             "mail.message" => json!(self.notes),
             "account.payment" => json!(self.payments),
@@ -484,7 +501,7 @@ impl Odoo {
         {
             return Some(format!("'{date}' does not seem to be a valid date"));
         }
-        if !["", "DE", "SK"].contains(&country) {
+        if !["", "CH", "DE", "SK"].contains(&country) {
             return Some(format!(
                 "No matching record found for name '{country}' in field 'Country'"
             ));
@@ -502,7 +519,7 @@ impl Odoo {
             .map(|line| text(&line["order_line/product_id/.id"]));
         let unknown = products
             .into_iter()
-            .find(|id| !["", "1", "2", "5", "6", "7", "8", "9"].contains(id))?;
+            .find(|id| !["", "1", "2", "5", "6", "7", "8", "9", "10", "11"].contains(id))?;
         Some(format!(
             "No matching record found for database id '{unknown}' in field 'Order Lines/Product'"
         ))

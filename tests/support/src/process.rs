@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::time::Duration;
 
@@ -37,6 +37,13 @@ impl Process {
         process
     }
 
+    /// Like [`Process::serve`], with another binary, such as that of an earlier release.
+    pub fn serve_with(binary: &Path, database_url: &str, settings: &[(&str, &str)]) -> Self {
+        let mut process = Self::start(binary, "serve", database_url, settings);
+        process.until_ready();
+        process
+    }
+
     /// Waits until `/readyz` returns 200. Panics if the process exits first.
     pub fn until_ready(&mut self) {
         self.until_started(Self::is_ready);
@@ -60,15 +67,15 @@ impl Process {
 
     /// Starts the service without waiting for it.
     pub fn spawn(database_url: &str, settings: &[(&str, &str)]) -> Self {
-        Self::start("serve", database_url, settings)
+        Self::start(&binary(), "serve", database_url, settings)
     }
 
     /// Starts `order-service relay`.
     pub fn relay(database_url: &str, settings: &[(&str, &str)]) -> Self {
-        Self::start("relay", database_url, settings)
+        Self::start(&binary(), "relay", database_url, settings)
     }
 
-    fn start(task: &str, database_url: &str, settings: &[(&str, &str)]) -> Self {
+    fn start(binary: &Path, task: &str, database_url: &str, settings: &[(&str, &str)]) -> Self {
         let home = tempfile::Builder::new()
             .prefix("orders-process-")
             .tempdir()
@@ -79,7 +86,7 @@ impl Process {
         let address = named.unwrap_or_else(|| SocketAddr::from((Ipv4Addr::LOCALHOST, free_port())));
         let log = home.path().join("log");
         let file = File::create(&log).expect("the directory is ours");
-        let child = program(&home)
+        let child = program(binary, &home)
             .arg(task)
             .env("DATABASE_URL", database_url)
             .env("ORDERS_BIND", address.to_string())
@@ -180,11 +187,21 @@ pub fn signal(name: &str, process_id: u32) -> bool {
 
 /// Runs a CLI command, such as `migrate`, to completion.
 pub fn run(database_url: &str, arguments: &[&str], settings: &[(&str, &str)]) -> Output {
+    run_with(&binary(), database_url, arguments, settings)
+}
+
+/// Like [`run`], with another binary.
+pub fn run_with(
+    binary: &Path,
+    database_url: &str,
+    arguments: &[&str],
+    settings: &[(&str, &str)],
+) -> Output {
     let home = tempfile::Builder::new()
         .prefix("orders-process-")
         .tempdir()
         .expect("a directory for the process");
-    program(&home)
+    program(binary, &home)
         .args(arguments)
         .env("DATABASE_URL", database_url)
         .envs(settings.iter().copied())
@@ -199,7 +216,7 @@ pub fn run_into_closed_pipe(database_url: &str, arguments: &[&str]) -> ExitStatu
         .tempdir()
         .expect("a directory for the process");
     let (_, pipe) = std::io::pipe().expect("a pipe");
-    let mut command = program(&home);
+    let mut command = program(&binary(), &home);
     command
         .stdout(pipe.try_clone().expect("a descriptor"))
         .stderr(pipe);
@@ -211,14 +228,19 @@ pub fn run_into_closed_pipe(database_url: &str, arguments: &[&str]) -> ExitStatu
 }
 
 /// The binary, with an empty environment so that the developer's settings do not apply.
-fn program(home: &TempDir) -> Command {
-    let mut command = Command::new(release_build().unwrap_or_else(debug_build));
+fn program(binary: &Path, home: &TempDir) -> Command {
+    let mut command = Command::new(binary);
     command
         .current_dir(home.path())
         .env_clear()
         .stdin(Stdio::null());
     command.envs([("RUST_LOG", "info"), ("ORDERS_DATABASE_WAIT", "0s")]);
     command
+}
+
+/// The binary under test.
+pub fn binary() -> PathBuf {
+    release_build().unwrap_or_else(debug_build)
 }
 
 /// The binary that Cargo built with the tests. Without Cargo, as in a debugger, the usual place.

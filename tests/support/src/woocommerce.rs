@@ -1,5 +1,6 @@
 //! Replays webhooks captured from a real WooCommerce (`tests/payloads/woocommerce`).
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use base64::Engine;
@@ -209,6 +210,14 @@ impl Woo {
         Self {
             service: world.anonymous(),
             path: format!("/v1/shops/{path}"),
+        }
+    }
+
+    /// A shop whose webhook has this path, on a service that runs apart from the test's world.
+    pub fn at(service: SocketAddr, path: &str) -> Self {
+        Self {
+            service: Caller::new(service, None),
+            path: path.to_owned(),
         }
     }
 

@@ -20,9 +20,10 @@ euro = env.ref("base.EUR")
 euro.active = True
 env.company.currency_id = euro
 env["product.pricelist"].search([]).currency_id = euro
-# The chart of Odoo 19 has a tax of 0 % already.
-for rate in (7, 19) if version >= 19 else (0, 7, 19):
-    env["account.tax"].create({"name": f"{rate}%", "amount": rate, "type_tax_use": "sale"})
+# The default chart of Odoo 19 has a tax of 0 % already, and the German chart has all three.
+for rate in (0, 7, 19):
+    if not env["account.tax"].search_count([("amount", "=", rate), ("type_tax_use", "=", "sale")]):
+        env["account.tax"].create({"name": f"{rate}%", "amount": rate, "type_tax_use": "sale"})
 for kind, codes in {"consu": ["MUG-01"], "service": ["ROUNDING", "SHIPPING", "DISCOUNT"]}.items():
     for code in codes:
         product = {"name": code, "default_code": code, "type": kind, "invoice_policy": "order", "list_price": 10}

@@ -1,20 +1,21 @@
 //! What a message to an ERP says, and its stored JSON.
 //!
 //! A command writes an [`export`] or a [`Notice`], and a gateway reads it as [`Content`]. Webhooks
-//! receive the JSON as it is stored, so fields may be added but never changed.
+//! receive the JSON as it is stored, so fields may be added but never changed. The outbox adds the
+//! [desired state](super::desired) to every message about goods.
 
 use model::body::{Body, Field};
 use model::json::Json;
 use model::ledger::RefundEntry;
 use model::money::exact;
 use model::order::Order;
-use model::payment::Payment;
+use model::payment::{Payment, Reversal};
 use model::refund::{Refund, RefundedLine};
 use model::time::{Timestamp, from_rfc3339};
-use rust_decimal::Decimal;
 
 use super::MessageType;
 use super::bookkeeping::BookkeepingRequest;
+use super::desired::{self, DesiredState, decimal_text};
 use super::value::records;
 
 /// The fields of a payload that follow `type`, `reference`, `orderId` and `occurredAt`.
@@ -58,6 +59,16 @@ pub enum Notice<'a> {
         /// Whether the change ends the order's wait for its payment.
         releases_hold: bool,
     },
+    /// The order may not ship for now.
+    OrderHeld {
+        /// The order with all its lines.
+        order: &'a Order,
+    },
+    /// The order may ship again.
+    OrderReleased {
+        /// The order with all its lines.
+        order: &'a Order,
+    },
     /// The order was paid in full or in part.
     PaymentReceived {
         /// Our id of the payment.
@@ -66,6 +77,17 @@ pub enum Notice<'a> {
         payment: &'a Payment,
         /// The order, if this payment ends its wait.
         released_order: Option<&'a Order>,
+    },
+    /// A payment was taken back in full or in part.
+    PaymentReversed {
+        /// Our id of the payment.
+        payment_id: &'a str,
+        /// The payment's own reference, if it has one.
+        payment_reference: Option<&'a str>,
+        /// The reversal. Its reason may hold personal data, and is not sent.
+        reversal: &'a Reversal,
+        /// The order with all its lines.
+        order: &'a Order,
     },
     /// The order was refunded in full or in part.
     RefundCreated(RefundNotice<'a>),
@@ -96,10 +118,31 @@ impl Notice<'_> {
             Notice::OrderCancelled { .. } => MessageType::OrderCancelled,
             Notice::OrderReopened { .. } => MessageType::OrderReopened,
             Notice::OrderAmended { .. } => MessageType::OrderAmended,
+            Notice::OrderHeld { .. } => MessageType::OrderHeld,
+            Notice::OrderReleased { .. } => MessageType::OrderReleased,
             Notice::PaymentReceived { .. } => MessageType::PaymentReceived,
+            Notice::PaymentReversed { .. } => MessageType::PaymentReversed,
             Notice::RefundCreated(_) => MessageType::RefundCreated,
             Notice::RefundWithdrawn(_) => MessageType::RefundWithdrawn,
             Notice::BookkeepingDue(_) => MessageType::BookkeepingDue,
+        }
+    }
+
+    /// Whether the payload has the [desired state](super::desired). Every message does that can
+    /// change which goods are to ship, or whether they may.
+    #[must_use]
+    pub fn has_desired_state(self) -> bool {
+        match self {
+            Notice::PaymentReceived { released_order, .. } => released_order.is_some(),
+            Notice::BookkeepingDue(_) => false,
+            Notice::OrderCancelled { .. }
+            | Notice::OrderReopened { .. }
+            | Notice::OrderAmended { .. }
+            | Notice::OrderHeld { .. }
+            | Notice::OrderReleased { .. }
+            | Notice::PaymentReversed { .. }
+            | Notice::RefundCreated(_)
+            | Notice::RefundWithdrawn(_) => true,
         }
     }
 
@@ -138,6 +181,25 @@ impl Notice<'_> {
                 }
                 fields
             }
+            Notice::OrderHeld { order } | Notice::OrderReleased { order } => {
+                vec![("order", order.to_json())]
+            }
+            Notice::PaymentReversed {
+                payment_id,
+                payment_reference,
+                reversal,
+                order,
+            } => {
+                let mut with_ids = reversal.to_json().fields_except("reason");
+                with_ids.push(("paymentId".into(), payment_id.into()));
+                if let Some(reference) = payment_reference {
+                    with_ids.push(("paymentReference".into(), reference.into()));
+                }
+                vec![
+                    ("reversal", Json::Object(with_ids)),
+                    ("order", order.to_json()),
+                ]
+            }
             Notice::BookkeepingDue(request) => vec![("settlement", request.to_json())],
             Notice::RefundCreated(notice) => notice.fields(),
             Notice::RefundWithdrawn(notice) => RefundNotice {
@@ -175,13 +237,13 @@ fn without_reason(entry: &RefundEntry) -> RefundEntry {
     }
 }
 
-/// A refund as it was reported, followed by what it credits and repays.
+/// A refund as it was reported, followed by what it credits, repays and pays out.
 fn with_split(entry: &RefundEntry) -> Json {
-    let amount = |amount: Decimal| Json::from(amount.normalize().to_string());
     let mut fields = entry.refund.to_json().fields_except("");
     fields.extend([
-        ("creditedAmount".into(), amount(entry.credited())),
-        ("repaidAmount".into(), amount(entry.split.repaid)),
+        ("creditedAmount".into(), decimal_text(entry.credited())),
+        ("repaidAmount".into(), decimal_text(entry.split.repaid)),
+        ("paidOutAmount".into(), decimal_text(entry.moved())),
         (
             "creditedItems".into(),
             Json::Array(
@@ -224,6 +286,8 @@ pub struct Content {
     pub payment_id: Option<String>,
     /// The payment, with an empty `order_id`.
     pub payment: Option<Payment>,
+    /// The reversal of a payment, without its reason.
+    pub reversal: Option<Reversal>,
     /// Our id of the refund.
     pub refund_id: Option<String>,
     /// The refund that is created or withdrawn, as far as it is a credit. Its amount is zero if it
@@ -238,6 +302,8 @@ pub struct Content {
     pub releases_hold: bool,
     /// What is to be booked. The payload has it under its older name, `settlement`.
     pub bookkeeping: Option<BookkeepingRequest>,
+    /// The desired state, after its sequence. No message of version 0.3.0 has one.
+    pub desired: Option<(i64, DesiredState)>,
 }
 
 impl Content {
@@ -252,6 +318,7 @@ impl Content {
             previous: payload.get("previous").and_then(Order::read),
             payment_id: id("payment", "paymentId"),
             payment: payload.get("payment").and_then(Payment::read),
+            reversal: payload.get("reversal").and_then(Reversal::read),
             refund_id: id("refund", "refundId"),
             refund: payload.get("refund").and_then(credit),
             earlier_refunds: records(payload, "earlierRefunds")
@@ -261,6 +328,7 @@ impl Content {
             held: flag("held"),
             releases_hold: flag("releasesHold"),
             bookkeeping: payload.get("settlement").and_then(BookkeepingRequest::read),
+            desired: payload.get(desired::FIELD).and_then(DesiredState::read),
         }
     }
 }
@@ -314,6 +382,12 @@ mod tests {
             previous: order,
             releases_hold: false,
         };
+        let reversed = Notice::PaymentReversed {
+            payment_id: "p",
+            payment_reference: Some("pi"),
+            reversal: &body(r#"{"reference":"dp","amount":"2","reason":"Jane denies it"}"#),
+            order,
+        };
         for (notice, expected) in [
             (Notice::OrderCancelled { reason: None }, "{}"),
             (
@@ -329,6 +403,12 @@ mod tests {
             (
                 amended,
                 r#"{"order":ORDER,"previous":ORDER,"releasesHold":false}"#,
+            ),
+            (Notice::OrderHeld { order }, r#"{"order":ORDER}"#),
+            (Notice::OrderReleased { order }, r#"{"order":ORDER}"#),
+            (
+                reversed,
+                r#"{"reversal":{"reference":"dp","amount":"2","paymentId":"p","paymentReference":"pi"},"order":ORDER}"#,
             ),
             (paid(None), r#"{"payment":PAYMENT}"#),
             (
@@ -352,7 +432,7 @@ mod tests {
                 )
                 .replace(
                     "SPLIT",
-                    r#""creditedAmount":"0.75","repaidAmount":"0.25","creditedItems":[]"#,
+                    r#""creditedAmount":"0.75","repaidAmount":"0.25","paidOutAmount":"1","creditedItems":[]"#,
                 )
                 .replace("REFUND", r#""orderId":"o","amount":"1","currency":"EUR""#);
             let fields = notice

@@ -46,6 +46,7 @@ pub fn entry(delivery: &Outgoing, options: &SaleOptions) -> Result<Entry, Failur
         reference,
         paid_at,
         order_id: _,
+        in_full: _,
     } = read(delivery)?;
     let named = |key: &str| options.journals.iter().find(|Named(name, _)| name == key);
     let Some(Named(_, journal)) = named(&format!("{currency}:{method}")).or_else(|| named(&method))

@@ -4,7 +4,9 @@
 
 use model::money::sum;
 use model::order::{Order, OrderLine, Tax};
-use rust_decimal::{Decimal, RoundingStrategy};
+use model::tax::{is_left_to_erp, lacks_taxes_of_lines};
+pub use model::tax::{line_amount as amount, line_tax as tax, rounded};
+use rust_decimal::Decimal;
 
 use super::Failure;
 
@@ -20,42 +22,6 @@ pub enum NoPrice {
     /// The arithmetic would overflow.
     #[error("its figures are too large")]
     TooLarge,
-}
-
-/// Rounds half away from zero, as shops do.
-#[must_use]
-pub fn rounded(amount: Decimal, digits: u32) -> Decimal {
-    amount.round_dp_with_strategy(digits, RoundingStrategy::MidpointAwayFromZero)
-}
-
-/// The line total, net or gross like the order's prices, or `None` if the line has no price. A
-/// component of a set defaults to zero.
-#[must_use]
-pub fn amount(line: &OrderLine) -> Option<Decimal> {
-    let stated = || {
-        line.unit_price?
-            .checked_div(line.price_base_qty)?
-            .checked_mul(line.qty)
-    };
-    line.total
-        .or_else(stated)
-        .or_else(|| line.parent_line_id.is_some().then_some(Decimal::ZERO))
-}
-
-/// The tax on a line: from the amounts if every tax has one, otherwise from the rates.
-#[must_use]
-pub fn tax(line: &OrderLine, includes_tax: bool) -> Option<Decimal> {
-    let sum_of = |figure: fn(&Tax) -> Option<Decimal>| sum(line.taxes.iter().map(figure));
-    sum_of(|tax| tax.amount).or_else(|| {
-        let amount = amount(line)?;
-        let rate = sum_of(|tax| tax.rate)? / Decimal::ONE_HUNDRED;
-        let untaxed = if includes_tax {
-            amount.checked_div(Decimal::ONE + rate)?
-        } else {
-            amount
-        };
-        untaxed.checked_mul(rate)
-    })
 }
 
 /// The unit price of a line with quantity `qty`, or `None` if it has no price.
@@ -118,14 +84,12 @@ pub fn unit_price(
 /// Whether the ERP should apply its default taxes: the order has neither taxes nor totals. Totals
 /// without taxes mean that it is tax-free.
 pub fn leaves_taxes_to_the_erp(order: &Order) -> Result<bool, Failure> {
-    let untaxed = !order.prices_include_tax && order.items.iter().all(|line| line.taxes.is_empty());
-    let tax = order.totals.as_ref().and_then(|totals| totals.tax);
-    if untaxed && tax.is_some_and(|tax| !tax.is_zero()) {
+    if lacks_taxes_of_lines(order) {
         return Err(Failure::Rejected(
             "the order's totals include tax, but its lines have none".to_owned(),
         ));
     }
-    Ok(untaxed && order.totals.is_none())
+    Ok(is_left_to_erp(order))
 }
 
 /// The rates of a line's taxes, in percent. A tax with no amount needs no rate.

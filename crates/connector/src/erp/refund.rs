@@ -1,23 +1,15 @@
 //! Expresses a refund as an order of what is credited, with prices including tax.
 //!
 //! It has the lines that the refund names. The remainder is spread over what earlier refunds have
-//! left of the order, with one line per tax rate.
+//! left of the order, with one line per tax rate. [`model::tax`] decides the amounts.
 
-use std::collections::BTreeMap;
-
-use model::ledger::Balance;
-use model::money::{Currency, sum};
 use model::order::{LineKind, Order, OrderLine, Tax, Totals};
-use model::refund::{Refund, RefundedLine};
-use model::tolerance;
+use model::refund::Refund;
+use model::tax::{self, CreditedPart, MAX_TAXES};
 use rust_decimal::Decimal;
 
-use super::line_taxes;
-use super::price::{amount, leaves_taxes_to_the_erp, rounded, tax};
+use super::price::leaves_taxes_to_the_erp;
 use super::{Failure, Outgoing};
-
-/// Bounds the work of spreading: every earlier refund has a line per tax.
-const MAX_TAXES: usize = 20;
 
 /// The credit note for a refund.
 pub struct CreditNote {
@@ -41,28 +33,29 @@ pub fn only_repays(delivery: &Outgoing) -> bool {
 }
 
 /// Builds the credit note from a refund message, which includes the order and earlier refunds.
+///
+/// This is for a connector whose credit notes are not checked before they are posted. It therefore
+/// fails if the shop states another tax than the credit note would have.
 pub fn read(delivery: &Outgoing) -> Result<CreditNote, Failure> {
     let content = &delivery.content;
     let unreadable = || Failure::Conflict("the stored message has no readable refund".to_owned());
     let refund = content.refund.clone().ok_or_else(unreadable)?;
     let refund_id = content.refund_id.clone().ok_or_else(unreadable)?;
     let earlier = content.earlier_refunds.clone().ok_or_else(unreadable)?;
-    let order = credited_order(&refund, &earlier, &delivery.order()?)?;
+    let sold = delivery.order()?;
+
+    if !tax::is_as_implied(&refund, &earlier, &sold) {
+        let text =
+            "the refund's tax is not what its lines imply; create the credit note in the ERP";
+        return Err(Failure::Conflict(text.to_owned()));
+    }
+
+    let order = credited_order(&refund, &earlier, &sold)?;
     Ok(CreditNote {
         refund_id,
         refund,
         order,
     })
-}
-
-/// The line total including tax.
-fn gross(line: &OrderLine, order: &Order) -> Option<Decimal> {
-    let on_top = if order.prices_include_tax {
-        Decimal::ZERO
-    } else {
-        tax(line, false)?
-    };
-    amount(line)?.checked_add(on_top)
 }
 
 /// What a refund credits of an order with restated taxes, after the `earlier` credits.
@@ -75,23 +68,21 @@ pub fn credited_order(
         let text = "the order has no tax data, so the refund's tax is unknown; create the credit note in the ERP";
         return Err(Failure::Conflict(text.to_owned()));
     }
-    if by_tax(order.items.iter().map(|line| (line, Decimal::ONE))).len() > MAX_TAXES {
+    if tax::has_too_many_taxes(order) {
         let text = format!(
             "the order has more than {MAX_TAXES} different taxes; create the credit note in the ERP"
         );
         return Err(Failure::Conflict(text));
     }
-    let mut credited = Vec::new();
-    for earlier in earlier.iter().filter(|earlier| !earlier.amount.is_zero()) {
-        credited.extend(lines(earlier, order, &credited));
-    }
-    let items = lines(refund, order, &credited);
-    if total(&items) != refund.amount {
+
+    let parts = tax::parts_of_credit(refund, earlier, order);
+    if parts.iter().map(|part| part.amount).sum::<Decimal>() != refund.amount {
         let text = "the order has no prices, so the refund's tax is unknown; create the credit note in the ERP";
         return Err(Failure::Conflict(text.to_owned()));
     }
+
     Ok(Order {
-        items,
+        items: parts.iter().map(|part| line_of(part, order)).collect(),
         prices_include_tax: true,
         totals: Some(Totals {
             gross: Some(refund.amount),
@@ -106,137 +97,36 @@ pub fn credited_order(
     })
 }
 
-fn total(lines: &[OrderLine]) -> Decimal {
-    lines.iter().filter_map(|line| line.total).sum()
+/// The line of a credit note for one part of its credit.
+fn line_of(part: &CreditedPart<'_>, order: &Order) -> OrderLine {
+    let sold = part.line;
+    let Some(qty) = part.named_qty else {
+        return credit_line(sold, name_of_spread_part(sold, order), part.amount);
+    };
+
+    let name = sold.name.as_deref().or(sold.sku.as_deref());
+    let name = name.unwrap_or(sold.kind.as_str()).to_owned();
+    let mut credit = credit_line(sold, name, part.amount);
+    credit.line_id.clone_from(&sold.line_id);
+
+    if !qty.is_zero() {
+        credit.qty = qty;
+        credit.unit.clone_from(&sold.unit);
+    }
+    credit
 }
 
-/// The lines of a credit note. `credited` are those of earlier credit notes.
-fn lines(refund: &Refund, order: &Order, credited: &[OrderLine]) -> Vec<OrderLine> {
-    let digits = Currency::from_code(&order.currency).map_or(2, Currency::minor_digits);
-    let mut items: Vec<OrderLine> = refund
-        .items
-        .iter()
-        .flat_map(|named| named_lines(named, order, digits))
-        .collect();
-    let rest = refund.amount - total(&items);
+/// A part that was spread stands for all lines with its taxes, so it is named after the refund.
+/// Only a gift card keeps its own name.
+fn name_of_spread_part(sold: &OrderLine, order: &Order) -> String {
+    if sold.kind == LineKind::GiftCard
+        && let Some(name) = &sold.name
+    {
+        return name.clone();
+    }
 
-    // A few cents come from the shop's rounding, and go to the first line.
-    let is_rounding = rest.abs() <= tolerance::lines_of_refund(order.minor_unit());
-    if is_rounding && let Some(first) = items.first_mut() {
-        first.total = first.total.map(|total| total + rest);
-        return items;
-    }
-    let sold = order
-        .items
-        .iter()
-        .map(|line| (line, gross(line, order).unwrap_or_default()));
-    let open = by_tax(
-        sold.chain(
-            credited
-                .iter()
-                .chain(&items)
-                .map(|line| (line, -line.total.unwrap_or_default())),
-        ),
-    );
-    let card = open
-        .iter()
-        .find(|(line, paid)| line.kind == LineKind::GiftCard && *paid <= rest);
-    let balance = Balance {
-        total: order.gross(),
-        refunded: total(credited) + refund.amount,
-        ..Balance::default()
-    };
-    let shares = match card {
-        // The named goods cost more than the refund: a gift card paid the difference.
-        Some((card, _)) if rest < Decimal::ZERO => vec![(*card, rest)],
-        // The final refund reverses the whole sale, including tax and gift cards.
-        _ if balance.is_fully_refunded() && !open.is_empty() => open,
-        // The shop keeps part of the price of the named goods.
-        _ if rest < Decimal::ZERO => spread(
-            rest,
-            by_tax(
-                items
-                    .iter()
-                    .map(|line| (line, line.total.unwrap_or_default())),
-            ),
-        ),
-        _ => spread(rest, open),
-    };
-    let name = format!(
-        "Refund {}",
-        order.external_order_number.as_deref().unwrap_or_default()
-    );
-    let line = |(line, part): Part<'_>| {
-        let keeps_own_name = line.kind == LineKind::GiftCard;
-        let own = if keeps_own_name {
-            line.name.as_deref()
-        } else {
-            None
-        };
-        credit_line(
-            line,
-            own.unwrap_or(name.trim_end()).to_owned(),
-            rounded(part, digits),
-        )
-    };
-    let mut more: Vec<OrderLine> = shares.into_iter().map(line).collect();
-    // The largest line absorbs the rounding error.
-    let remainder = rest - total(&more);
-    if let Some(largest) = more.iter_mut().max_by_key(|line| line.total) {
-        largest.total = largest.total.map(|total| total + remainder);
-    }
-    items.extend(
-        more.into_iter()
-            .filter(|line| line.total != Some(Decimal::ZERO)),
-    );
-    items
-}
-
-/// The credit for a line that the refund names, divided like the line if that has several rates.
-/// A line without a price yields none.
-fn named_lines(
-    RefundedLine {
-        line_id,
-        qty,
-        amount,
-    }: &RefundedLine,
-    order: &Order,
-    digits: u32,
-) -> Vec<OrderLine> {
-    let sold = line_taxes::parts(order, line_id);
-    let whole = sum(sold.iter().map(|line| gross(line, order)));
-    let by_quantity = || whole?.checked_mul(*qty)?.checked_div(sold.first()?.qty);
-    let Some(amount) = amount
-        .or_else(by_quantity)
-        .map(|amount| rounded(amount, digits))
-    else {
-        return Vec::new();
-    };
-    let mut lines = Vec::new();
-    let mut rest = amount;
-    for (index, line) in sold.iter().enumerate() {
-        let share = || gross(line, order)?.checked_div(whole?)?.checked_mul(amount);
-        let share = if index + 1 == sold.len() {
-            rest
-        } else {
-            rounded(share().unwrap_or_default(), digits)
-        };
-        rest -= share;
-        let name = line
-            .name
-            .as_deref()
-            .or(line.sku.as_deref())
-            .unwrap_or(line.kind.as_str());
-        let mut credit = OrderLine {
-            line_id: line.line_id.clone(),
-            ..credit_line(line, name.to_owned(), share)
-        };
-        if !qty.is_zero() {
-            (credit.qty, credit.unit) = (*qty, line.unit.clone());
-        }
-        lines.extend((!share.is_zero()).then_some(credit));
-    }
-    lines
+    let number = order.external_order_number.as_deref().unwrap_or_default();
+    format!("Refund {number}").trim_end().to_owned()
 }
 
 /// A line that credits `amount`, with the product and taxes of an order line.
@@ -262,36 +152,6 @@ fn credit_line(line: &OrderLine, name: String, amount: Decimal) -> OrderLine {
         attributes: Vec::new(),
         ..line.clone()
     }
-}
-
-/// An order line that supplies product and taxes, and a gross amount.
-type Part<'a> = (&'a OrderLine, Decimal);
-
-/// Sums amounts by tax rates. Gift cards stay separate, because they are payments and not sales.
-fn by_tax<'a>(amounts: impl Iterator<Item = Part<'a>>) -> Vec<Part<'a>> {
-    let mut parts = BTreeMap::new();
-    // A free line must not stand for the others: as a part of a bundle, it may have no product.
-    for (line, amount) in amounts.filter(|(_, amount)| !amount.is_zero()) {
-        let rates: Vec<Option<Decimal>> = line.taxes.iter().map(|tax| tax.rate).collect();
-        parts
-            .entry((line.kind == LineKind::GiftCard, rates))
-            .or_insert((line, Decimal::ZERO))
-            .1 += amount;
-    }
-    parts
-        .into_values()
-        .filter(|(_, amount)| !amount.is_zero())
-        .collect()
-}
-
-/// Spreads an amount proportionally over the positive parts.
-fn spread(amount: Decimal, mut parts: Vec<Part<'_>>) -> Vec<Part<'_>> {
-    parts.retain(|(_, cost)| *cost > Decimal::ZERO);
-    let whole: Decimal = parts.iter().map(|(_, cost)| *cost).sum();
-    parts
-        .into_iter()
-        .map(|(line, cost)| (line, cost / whole * amount))
-        .collect()
 }
 
 /// The reference of a refund in an ERP that stores it among orders. It cannot collide with an
@@ -320,9 +180,9 @@ mod tests {
     use model::json;
     use model::order::Order;
     use model::refund::Refund;
+    use model::tax::restated;
 
     use super::credited_order;
-    use crate::erp::line_taxes::restated;
 
     const ORDER: &str = r#"{"customerId":"c","currency":"EUR","externalOrderNumber":"7","pricesIncludeTax":false,"items":[
         {"lineId":"a","sku":"TEE","name":"T-shirt","qty":3,"total":"30","taxes":[{"rate":19,"amount":"5.70"}]},

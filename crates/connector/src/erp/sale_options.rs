@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use chrono::NaiveDate;
 use chrono_tz::Tz;
 use clap::{Args, ValueEnum};
+use model::money::exact;
 use model::order::{LineKind, OrderLine};
 use model::time::Timestamp;
-use serde::{Deserialize, Serialize};
+use rust_decimal::Decimal;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::mapping::{Mappings, Source};
 use super::options::Named;
@@ -40,7 +42,8 @@ pub struct SaleOptions {
     pub units: Vec<Named>,
     /// The ERP's tax for a rate in percent, such as 21=14, or for a rate in one country, such as
     /// ES:21=57; may be repeated. EU:0 is for tax-free orders of businesses in the EU, and EXPORT:0
-    /// for those to other countries. Default: the only sales tax with this rate, unless that is 0.
+    /// for those to other countries. IN:9+9 names a group for two taxes on one line. Default: the
+    /// only sales tax with this rate, unless that is 0.
     #[arg(long = "tax", value_name = "[COUNTRY:]RATE=ID")]
     #[serde(skip_serializing_if = "Vec::is_empty", with = "Named")]
     pub taxes: Vec<Named>,
@@ -175,19 +178,20 @@ pub enum Payments {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Skus {
-    /// The code of the product for shipping lines. Default, as for the other kinds: a line without
-    /// a product, if the ERP allows that.
-    #[arg(long = "shipping-sku", value_name = "CODE")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    shipping: Option<String>,
-    /// The code of the product for fees.
-    #[arg(long = "fee-sku", value_name = "CODE")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    fee: Option<String>,
-    /// The code of the product for discounts.
-    #[arg(long = "discount-sku", value_name = "CODE")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    discount: Option<String>,
+    /// The code of the product for shipping lines, or for those with one tax rate, such as
+    /// 7=SHIPPING-7; may be repeated. Default, as for the other kinds: a line without a product, if
+    /// the ERP allows that.
+    #[arg(long = "shipping-sku", value_name = "[RATE=]CODE")]
+    #[serde(skip_serializing_if = "Vec::is_empty", with = "KindCode")]
+    shipping: Vec<KindCode>,
+    /// The code of the product for fees, or for those with one tax rate; may be repeated.
+    #[arg(long = "fee-sku", value_name = "[RATE=]CODE")]
+    #[serde(skip_serializing_if = "Vec::is_empty", with = "KindCode")]
+    fee: Vec<KindCode>,
+    /// The code of the product for discounts, or for those with one tax rate; may be repeated.
+    #[arg(long = "discount-sku", value_name = "[RATE=]CODE")]
+    #[serde(skip_serializing_if = "Vec::is_empty", with = "KindCode")]
+    discount: Vec<KindCode>,
     /// The code of the product for redeemed gift cards.
     #[arg(long = "gift-card-sku", value_name = "CODE")]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -213,9 +217,29 @@ impl Skus {
         if line.kind == LineKind::Product {
             return self.goods.code_of_line(line);
         }
+
+        let rates: Vec<Decimal> = line.taxes.iter().filter_map(|tax| tax.rate).collect();
+        self.code_for(line.kind, &rates)
+    }
+
+    /// The configured code for a line other than goods that has these tax rates. Without any rate,
+    /// that is the general code of its kind.
+    #[must_use]
+    pub fn code_for(&self, kind: LineKind, rates: &[Decimal]) -> Option<&str> {
+        let codes = self.of_kind(kind);
+        let for_rate = codes
+            .iter()
+            .find(|(rate, _)| rate.is_some_and(|rate| rates == [rate]));
+        let general = codes.iter().find(|(rate, _)| rate.is_none());
+
+        for_rate.or(general).map(|(_, code)| *code)
+    }
+
+    /// The kinds of line for which a code is configured, for whatever rate.
+    pub fn kinds_with<'a>(&'a self, code: &'a str) -> impl Iterator<Item = LineKind> {
         self.all()
-            .find(|(known, _)| *known == line.kind.as_str())
-            .map(|(_, sku)| sku)
+            .filter(move |(_, known)| *known == code)
+            .filter_map(|(kind, _)| LineKind::from_text(kind))
     }
 
     /// [`Skus::code_of`] a line that is being entered in the ERP.
@@ -234,24 +258,36 @@ impl Skus {
         }
     }
 
+    /// Replaces the general code of a kind. Its codes for single rates stay.
     fn set(&mut self, kind: LineKind, code: &str) {
-        let field = match kind {
-            LineKind::Product => return,
-            LineKind::Shipping => &mut self.shipping,
-            LineKind::Fee => &mut self.fee,
-            LineKind::Discount => &mut self.discount,
-            LineKind::GiftCard => &mut self.gift_card,
-            LineKind::Deposit => &mut self.deposit,
-            LineKind::Rounding => &mut self.rounding,
-        };
-        *field = Some(code.to_owned());
+        let code = code.to_owned();
+        match kind {
+            LineKind::Product => {}
+            LineKind::Shipping => KindCode::set_general(&mut self.shipping, code),
+            LineKind::Fee => KindCode::set_general(&mut self.fee, code),
+            LineKind::Discount => KindCode::set_general(&mut self.discount, code),
+            LineKind::GiftCard => self.gift_card = Some(code),
+            LineKind::Deposit => self.deposit = Some(code),
+            LineKind::Rounding => self.rounding = Some(code),
+        }
     }
 
     fn check(&self) -> Result<(), String> {
-        match self.all().find(|(_, sku)| sku.trim().is_empty()) {
-            Some((kind, _)) => Err(format!("the product code for '{kind}' must not be empty")),
-            None => Ok(()),
+        for kind in KINDS_WITH_CODE {
+            let mut rates = BTreeSet::new();
+            for (rate, code) in self.of_kind(kind) {
+                if code.trim().is_empty() {
+                    return Err(format!("the product code for '{kind}' must not be empty"));
+                }
+                if !rates.insert(rate) {
+                    return Err(format!(
+                        "'{kind}' has two product codes for the same lines; remove one, or give it \
+                         a rate, as in 7={code}"
+                    ));
+                }
+            }
         }
+        Ok(())
     }
 
     fn is_empty(&self) -> bool {
@@ -260,16 +296,104 @@ impl Skus {
 
     /// The configured codes, each with its kind of line.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        let all = [
-            ("shipping", &self.shipping),
-            ("fee", &self.fee),
-            ("discount", &self.discount),
-            ("gift_card", &self.gift_card),
-            ("deposit", &self.deposit),
-            ("rounding", &self.rounding),
-        ];
-        all.into_iter()
-            .filter_map(|(kind, sku)| Some((kind, sku.as_deref()?)))
+        KINDS_WITH_CODE.into_iter().flat_map(|kind| {
+            let codes = self.of_kind(kind).into_iter();
+            codes.map(move |(_, code)| (kind.as_str(), code))
+        })
+    }
+
+    /// The configured codes of a kind, each with its rate if it is only for that rate.
+    fn of_kind(&self, kind: LineKind) -> Vec<(Option<Decimal>, &str)> {
+        let (for_each_rate, general): (&[KindCode], _) = match kind {
+            LineKind::Product => (&[], None),
+            LineKind::Shipping => (&self.shipping, None),
+            LineKind::Fee => (&self.fee, None),
+            LineKind::Discount => (&self.discount, None),
+            LineKind::GiftCard => (&[], self.gift_card.as_deref()),
+            LineKind::Deposit => (&[], self.deposit.as_deref()),
+            LineKind::Rounding => (&[], self.rounding.as_deref()),
+        };
+
+        for_each_rate
+            .iter()
+            .map(|one| (one.rate, one.code.as_str()))
+            .chain(general.map(|code| (None, code)))
+            .collect()
+    }
+}
+
+/// The kinds of line whose product an option names.
+const KINDS_WITH_CODE: [LineKind; 6] = [
+    LineKind::Shipping,
+    LineKind::Fee,
+    LineKind::Discount,
+    LineKind::GiftCard,
+    LineKind::Deposit,
+    LineKind::Rounding,
+];
+
+/// One value of an option such as `--shipping-sku`: `SHIPPING`, or `7=SHIPPING-7` for the lines with
+/// a tax of 7 %. A product for each rate lets the ERP book each rate on its own revenue account.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct KindCode {
+    rate: Option<Decimal>,
+    code: String,
+}
+
+/// The stored form of a kind's codes. Up to version 0.3 a kind had only one.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum StoredCodes {
+    One(String),
+    Several(Vec<String>),
+}
+
+impl From<String> for KindCode {
+    fn from(text: String) -> KindCode {
+        let with_rate = text
+            .split_once('=')
+            .and_then(|(rate, code)| Some((exact(rate)?, code.to_owned())));
+
+        match with_rate {
+            Some((rate, code)) => KindCode {
+                rate: Some(rate),
+                code,
+            },
+            None => KindCode {
+                rate: None,
+                code: text,
+            },
+        }
+    }
+}
+
+impl KindCode {
+    fn set_general(all: &mut Vec<KindCode>, code: String) {
+        all.retain(|one| one.rate.is_some());
+        all.push(KindCode { rate: None, code });
+    }
+
+    fn text(&self) -> String {
+        match self.rate {
+            Some(rate) => format!("{rate}={}", self.code),
+            None => self.code.clone(),
+        }
+    }
+
+    fn serialize<S: Serializer>(all: &[KindCode], serializer: S) -> Result<S::Ok, S::Error> {
+        let stored = match all {
+            [one] => StoredCodes::One(one.text()),
+            _ => StoredCodes::Several(all.iter().map(KindCode::text).collect()),
+        };
+        stored.serialize(serializer)
+    }
+
+    fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<KindCode>, D::Error> {
+        let texts = match StoredCodes::deserialize(deserializer)? {
+            StoredCodes::One(text) => vec![text],
+            StoredCodes::Several(texts) => texts,
+        };
+        Ok(texts.into_iter().map(KindCode::from).collect())
     }
 }
 
@@ -282,5 +406,52 @@ pub fn check_names(option: &str, all: &[Named]) -> Result<(), String> {
     match all.iter().find(|Named(_, id)| *id == 0) {
         Some(Named(name, _)) => Err(format!("'{name}' must be an ERP id of at least 1")),
         None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn skus(stored: &str) -> Skus {
+        serde_json::from_str(stored).expect("the codes can be read")
+    }
+
+    #[test]
+    fn a_line_gets_the_product_of_its_rate_or_else_the_general_one() {
+        let mut skus = skus(r#"{"shipping":["SHIP","7.0=SHIP-7"],"fee":"7=FEE-7"}"#);
+        skus.set(LineKind::Shipping, "POST");
+
+        for (kind, rates, expected) in [
+            (LineKind::Shipping, &[7][..], Some("SHIP-7")),
+            (LineKind::Shipping, &[19], Some("POST")),
+            (LineKind::Shipping, &[7, 19], Some("POST")),
+            (LineKind::Shipping, &[], Some("POST")),
+            (LineKind::Fee, &[7], Some("FEE-7")),
+            (LineKind::Fee, &[19], None),
+        ] {
+            let rates: Vec<Decimal> = rates.iter().copied().map(Decimal::from).collect();
+            assert_eq!(skus.code_for(kind, &rates), expected, "{kind} {rates:?}");
+        }
+    }
+
+    #[test]
+    fn a_single_code_keeps_its_stored_form() {
+        let stored = r#"{"shipping":"A=B","fee":["FEE","7=FEE-7"],"rounding":"ROUNDING"}"#;
+        let again = serde_json::to_string(&skus(stored)).expect("the codes can be stored");
+        assert_eq!(again, stored);
+    }
+
+    #[test]
+    fn a_rate_has_one_product() {
+        for (codes, is_valid) in [
+            (r#"["A","7=B","19=C"]"#, true),
+            (r#"["A","B"]"#, false),
+            (r#"["7=A","7.0=B"]"#, false),
+            (r#""7=""#, false),
+        ] {
+            let skus = skus(&format!(r#"{{"shipping":{codes}}}"#));
+            assert_eq!(skus.check().is_ok(), is_valid, "{codes}");
+        }
     }
 }

@@ -1,8 +1,10 @@
-//! An in-memory ERP for trials and demos. It accepts every order. The order's field
-//! `extensions."sandbox.fault"` injects a failure.
+//! An in-memory ERP for trials and demos. It accepts every order, and reports its sales.
+//!
+//! Two fields of an order's `extensions` steer it: `"sandbox.fault"` injects a failure, and
+//! `"sandbox.staff"` has the order shipped, invoiced or cancelled.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -10,12 +12,23 @@ use model::time::Timestamp;
 use sha2::{Digest, Sha256};
 
 use super::{
-    Access, Capabilities, Driver, Failure, Gateway, MessageType, Outgoing, Receipt, Verification,
+    Access, Capabilities, Driver, Failure, Gateway, MessageType, Outgoing, Receipt, Report,
+    ReportRequest, Verification,
 };
 use crate::Settings;
 
+mod sale;
+
+use sale::{SandboxSale, Staff};
+
 /// The connection kind.
 pub const KIND: &str = "sandbox";
+
+/// The field of an order's `extensions` that selects a fault.
+const FAULT_FIELD: &str = "sandbox.fault";
+
+/// The field of an order's `extensions` that says what staff do.
+const STAFF_FIELD: &str = "sandbox.staff";
 
 /// The number of attempts that the fault `down` fails.
 const DOWN_FOR: i32 = 3;
@@ -23,16 +36,22 @@ const DOWN_FOR: i32 = 3;
 /// The delay of the fault `slow`.
 const SLOW: Duration = Duration::from_secs(3);
 
-/// At this many orders the sandbox forgets them all, as at a restart.
-const MAX_ORDERS: usize = 100_000;
+/// At this many sales, lines and bookings the sandbox forgets them all, as at a restart.
+const MAX_RECORDS: usize = 50_000;
 
-/// Whether each order is cancelled, by tenant and reference.
-type Orders = Arc<Mutex<HashMap<(String, String), bool>>>;
+/// The sales of all tenants.
+#[derive(Debug, Default)]
+struct Memory {
+    /// By tenant and reference.
+    sales: HashMap<(String, String), SandboxSale>,
+    /// The sum of their [records](SandboxSale::records).
+    records: usize,
+}
 
 /// The driver of the kind `sandbox`. It holds the orders of all tenants.
 #[derive(Debug, Default)]
 pub struct SandboxDriver {
-    orders: Orders,
+    memory: Arc<Mutex<Memory>>,
 }
 
 impl Driver for SandboxDriver {
@@ -44,25 +63,29 @@ impl Driver for SandboxDriver {
         false
     }
 
-    fn capabilities(&self) -> Capabilities {
-        Capabilities::ALL
+    fn reports_books(&self, _: &str) -> bool {
+        true
+    }
+
+    fn capabilities(&self, _: &str) -> Capabilities {
+        Capabilities {
+            follows_desired_state: true,
+            ..Capabilities::ALL
+        }
     }
 
     fn open(&self, settings: Settings<'_>, _: &Access) -> Result<Box<dyn Gateway>, Failure> {
         let tenant_id = settings.tenant_id.to_owned();
-        let orders = Arc::clone(&self.orders);
-        Ok(Box::new(Sandbox { tenant_id, orders }))
+        let memory = Arc::clone(&self.memory);
+        Ok(Box::new(Sandbox { tenant_id, memory }))
     }
 }
 
 /// The sandbox of one tenant.
 struct Sandbox {
     tenant_id: String,
-    orders: Orders,
+    memory: Arc<Mutex<Memory>>,
 }
-
-/// The field of an order's `extensions` that selects a fault.
-const FAULT_FIELD: &str = "sandbox.fault";
 
 model::token_enum! {
     /// The failures that an order can request.
@@ -80,91 +103,130 @@ model::token_enum! {
     }
 }
 
-impl InjectedFault {
-    /// A misspelt fault is an error, so that it is not silently ignored.
-    fn requested_by(delivery: &Outgoing) -> Result<Option<InjectedFault>, Failure> {
-        let extensions = delivery
-            .content
-            .order
-            .as_ref()
-            .and_then(|order| order.extensions.as_ref());
-        let Some(name) = extensions.and_then(|extensions| extensions.get(FAULT_FIELD)) else {
-            return Ok(None);
-        };
-        let fault = name.as_text().and_then(InjectedFault::from_text);
-        let known = InjectedFault::TEXTS.join(", ");
-        fault.map(Some).ok_or_else(|| {
-            Failure::Rejected(format!(
-                "unknown {FAULT_FIELD} {name}; expected one of: {known}"
-            ))
-        })
+/// The choice that the message's order makes with this field of its `extensions`.
+///
+/// # Errors
+/// A misspelt choice is rejected, so that it is not silently ignored.
+fn choice<T>(
+    message: &Outgoing,
+    field: &str,
+    from_text: fn(&str) -> Option<T>,
+    known: &[&str],
+) -> Result<Option<T>, Failure> {
+    let order = message.content.order.as_ref();
+    let extensions = order.and_then(|order| order.extensions.as_ref());
+    let Some(name) = extensions.and_then(|extensions| extensions.get(field)) else {
+        return Ok(None);
+    };
+
+    match name.as_text().and_then(from_text) {
+        Some(chosen) => Ok(Some(chosen)),
+        None => Err(Failure::Rejected(format!(
+            "unknown {field} {name}; expected one of: {}",
+            known.join(", ")
+        ))),
     }
 }
 
 impl Sandbox {
-    fn key(&self, delivery: &Outgoing) -> (String, String) {
-        (self.tenant_id.clone(), delivery.reference.clone())
+    fn memory(&self) -> MutexGuard<'_, Memory> {
+        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn store(&self, delivery: &Outgoing) -> Receipt {
-        let mut orders = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
-        if orders.len() >= MAX_ORDERS {
-            orders.clear();
+    fn key(&self, reference: &str) -> (String, String) {
+        (self.tenant_id.clone(), reference.to_owned())
+    }
+
+    /// Reads something from the sale with this reference. `None` if there is no such sale.
+    fn with_sale<T>(&self, reference: &str, read: impl FnOnce(&SandboxSale) -> T) -> Option<T> {
+        self.memory().sales.get(&self.key(reference)).map(read)
+    }
+
+    /// Applies a message to its sale, and returns whether the sandbox had that sale. Only an export
+    /// makes a sale, because any other message lacks what has happened before it.
+    fn apply(&self, message: &Outgoing, staff: Option<Staff>) -> bool {
+        let mut memory = self.memory();
+        if memory.records >= MAX_RECORDS {
+            *memory = Memory::default();
         }
-        let known = orders.insert(self.key(delivery), false).is_some();
-        let number = Some(number_of(delivery));
-        if known {
+
+        let key = self.key(&message.reference);
+        let known_records = memory.sales.get(&key).map(SandboxSale::records);
+        if known_records.is_none() && !message.message_type.is_export() {
+            return false;
+        }
+
+        let sale = memory.sales.entry(key).or_default();
+        sale.receive(message, staff, &number_of(&message.reference));
+        let records = sale.records();
+        memory.records = memory.records + records - known_records.unwrap_or(0);
+
+        known_records.is_some()
+    }
+
+    fn store(&self, message: &Outgoing, staff: Option<Staff>) -> Receipt {
+        let number = Some(number_of(&message.reference));
+        if self.apply(message, staff) {
             Receipt::already_there(number)
         } else {
             Receipt::created(number)
         }
     }
 
-    async fn create_order(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
-        match InjectedFault::requested_by(delivery)? {
-            Some(InjectedFault::LostResponse) => match self.store(delivery) {
+    async fn create_order(&self, message: &Outgoing) -> Result<Receipt, Failure> {
+        let staff = choice(message, STAFF_FIELD, Staff::from_text, Staff::TEXTS)?;
+        let fault = choice(
+            message,
+            FAULT_FIELD,
+            InjectedFault::from_text,
+            InjectedFault::TEXTS,
+        )?;
+
+        match fault {
+            Some(InjectedFault::LostResponse) => match self.store(message, staff) {
                 known @ Receipt { before: true, .. } => Ok(known),
                 _ => Err(Failure::Unknown(
                     "the sandbox accepted the order and lost the response (injected fault)"
                         .to_owned(),
                 )),
             },
-            Some(InjectedFault::Down) if delivery.number <= DOWN_FOR => Err(Failure::NotDelivered(
+            Some(InjectedFault::Down) if message.number <= DOWN_FOR => Err(Failure::NotDelivered(
                 "the sandbox is down (injected fault)".to_owned(),
             )),
-            Some(InjectedFault::Down) | None => Ok(self.store(delivery)),
+            Some(InjectedFault::Down) | None => Ok(self.store(message, staff)),
             Some(InjectedFault::Reject) => Err(Failure::Rejected(
                 "the sandbox rejected the order (injected fault)".to_owned(),
             )),
             Some(InjectedFault::Slow) => {
                 tokio::time::sleep(SLOW).await;
-                Ok(self.store(delivery))
+                Ok(self.store(message, staff))
             }
-            Some(InjectedFault::Duplicate) => {
-                Ok(Receipt::already_there(self.store(delivery).erp_reference))
-            }
+            Some(InjectedFault::Duplicate) => Ok(Receipt::already_there(
+                self.store(message, staff).erp_reference,
+            )),
         }
     }
 
-    fn known(&self, delivery: &Outgoing) -> Option<Receipt> {
-        let orders = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
-        let found = orders.contains_key(&self.key(delivery));
-        found.then(|| Receipt::already_there(Some(number_of(delivery))))
-    }
+    fn cancel(&self, message: &Outgoing) -> Result<Receipt, Failure> {
+        let before = self.with_sale(&message.reference, |sale| {
+            (sale.is_cancelled, sale.has_shipped())
+        });
+        self.apply(message, None);
 
-    fn cancel(&self, delivery: &Outgoing) -> Receipt {
-        let mut orders = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
-        match orders.insert(self.key(delivery), true) {
-            Some(true) => Receipt::CANCELLED_BEFORE,
-            Some(false) => Receipt::CANCELLED,
-            None => Receipt::NOTHING_TO_CANCEL,
+        match before {
+            None => Ok(Receipt::NOTHING_TO_CANCEL),
+            Some((true, _)) => Ok(Receipt::CANCELLED_BEFORE),
+            Some((false, false)) => Ok(Receipt::CANCELLED),
+            Some((false, true)) => Err(Failure::Rejected(
+                "the sandbox has already shipped the order".to_owned(),
+            )),
         }
     }
 }
 
 /// Derived from the reference, so that it survives a restart.
-fn number_of(delivery: &Outgoing) -> String {
-    let digest = hex::encode(Sha256::digest(&delivery.reference));
+fn number_of(reference: &str) -> String {
+    let digest = hex::encode(Sha256::digest(reference));
     format!("SANDBOX-{}", digest[..8].to_uppercase())
 }
 
@@ -183,22 +245,54 @@ impl Gateway for Sandbox {
         Ok("the sandbox is built in and always available".to_owned())
     }
 
-    async fn find(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
-        Ok(self.known(delivery))
+    async fn find(&self, message: &Outgoing) -> Result<Option<Receipt>, Failure> {
+        let found = || Receipt::already_there(Some(number_of(&message.reference)));
+        Ok(self.with_sale(&message.reference, |_| found()))
     }
 
-    async fn send(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
-        match delivery.message_type {
+    async fn send(&self, message: &Outgoing) -> Result<Receipt, Failure> {
+        match message.message_type {
             MessageType::OrderCreated | MessageType::OrderReplaced => {
-                self.create_order(delivery).await
+                self.create_order(message).await
             }
-            MessageType::OrderCancelled => Ok(self.cancel(delivery)),
-            MessageType::OrderReopened => Ok(Receipt::created(self.store(delivery).erp_reference)),
-            MessageType::OrderAmended
+            MessageType::OrderCancelled => self.cancel(message),
+            MessageType::OrderAmended => {
+                let staff = choice(message, STAFF_FIELD, Staff::from_text, Staff::TEXTS)?;
+                self.apply(message, staff);
+                Ok(Receipt::created(None))
+            }
+            MessageType::OrderReopened => {
+                self.apply(message, None);
+                Ok(Receipt::created(Some(number_of(&message.reference))))
+            }
+            MessageType::OrderHeld
+            | MessageType::OrderReleased
             | MessageType::PaymentReceived
+            | MessageType::PaymentReversed
             | MessageType::RefundCreated
             | MessageType::RefundWithdrawn
-            | MessageType::BookkeepingDue => Ok(Receipt::created(None)),
+            | MessageType::BookkeepingDue => {
+                self.apply(message, None);
+                Ok(Receipt::created(None))
+            }
         }
+    }
+
+    async fn report(&self, request: ReportRequest<'_>) -> Result<Report, Failure> {
+        // Each process has a sandbox of its own, so some messages may have gone to another one.
+        let report = self.with_sale(request.reference, |sale| {
+            if sale.messages < request.delivered_messages {
+                return None;
+            }
+            sale.report()
+        });
+
+        // The sandbox cannot tell an order that it has forgotten from one that it never had.
+        let Some(report) = report.flatten() else {
+            return Ok(Report::NotReported);
+        };
+
+        let number = Some(number_of(request.reference));
+        Ok(Report::of(report.to_sale(request.reference, number)))
     }
 }

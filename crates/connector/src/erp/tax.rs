@@ -2,24 +2,26 @@
 //! general or per country: six countries use 21 %, and each needs its own tax.
 //!
 //! A configured tax is used or reported, never replaced by another.
+//!
+//! A line in India has a central tax of 9 % and a state tax of 9 %. It needs two taxes of the ERP,
+//! or one *group* of two taxes, which an operator chooses as `IN:9+9`.
 
 use std::cell::RefCell;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::body::is_country;
-use model::money::exact;
 use model::order::{Order, OrderLine};
 use rust_decimal::Decimal;
 
 use super::Failure;
-use super::line_taxes::{EXPORT, INTRA_EU, country};
 use super::mapping::{Candidate, Source};
 use super::options::Named;
 use super::price::tax_rates;
 use crate::outcome::FailureKind;
 pub use crate::source::split_tax as key;
-use crate::source::{EU_SCOPE, EXPORT_SCOPE, parse_tax};
+use crate::source::{EU_SCOPE, EXPORT_SCOPE, parse_tax, rates_in};
+use model::tax::{EXPORT, INTRA_EU, country};
 
 /// Bounds the work, since each rate of an order is compared with all taxes.
 const MAX_TAXES: usize = 5_000;
@@ -31,13 +33,15 @@ pub struct Tax {
     pub id: i64,
     /// Its name in the ERP.
     pub name: String,
-    /// In percent.
+    /// In percent. For a group, the sum of its rates.
     pub rate: Decimal,
     /// Whether prices include it.
     pub included: bool,
     /// The country in its name, as in Odoo's One Stop Shop taxes (`21.0% ES VAT`). It can raise an
     /// issue, but never selects a tax.
     country: Option<String>,
+    /// The rate of each tax in a group, lowest first. A single tax has one.
+    rates: Vec<Decimal>,
 }
 
 impl Tax {
@@ -54,7 +58,35 @@ impl Tax {
             rate: rate.normalize(),
             included,
             country,
+            rates: vec![rate.normalize()],
         }
+    }
+
+    /// A group of taxes that each apply to the whole line. Returns `None` for fewer than two taxes,
+    /// and if prices include only some of them.
+    #[must_use]
+    pub fn group(id: i64, name: String, parts: &[Tax]) -> Option<Tax> {
+        let included = parts.first()?.included;
+        if parts.len() < 2 || parts.iter().any(|part| part.included != included) {
+            return None;
+        }
+
+        let mut rates: Vec<Decimal> = parts.iter().map(|part| part.rate).collect();
+        rates.sort_unstable();
+        let as_one = Tax::new(id, name, rates.iter().sum(), included);
+        Some(Tax { rates, ..as_one })
+    }
+
+    /// Whether it stands for several taxes.
+    #[must_use]
+    pub fn is_group(&self) -> bool {
+        self.rates.len() > 1
+    }
+
+    /// Whether it is named after another country than this one.
+    fn is_foreign(&self, country: Option<&str>) -> bool {
+        let countries = self.country.as_deref().zip(country);
+        countries.is_some_and(|(named, ours)| named != ours)
     }
 }
 
@@ -71,21 +103,42 @@ pub fn check(choices: &[Named]) -> Result<(), String> {
     Ok(())
 }
 
-/// The choice for a rate, in one scope or in general.
-fn chosen<'a>(choices: &'a [Named], scope: Option<&str>, rate: Decimal) -> Option<&'a Named> {
+/// The choice for a rate or for several, in one scope or in general.
+fn chosen<'a>(choices: &'a [Named], scope: Option<&str>, rates: &[Decimal]) -> Option<&'a Named> {
     choices
         .iter()
-        .find(|Named(name, _)| key(name).0 == scope && exact(key(name).1) == Some(rate))
+        .find(|Named(name, _)| key(name).0 == scope && rates_in(name).as_deref() == Some(rates))
+}
+
+/// The scopes for which a tax of 0 % is chosen. An empty text stands for all orders.
+#[must_use]
+pub fn tax_free_scopes(choices: &[Named]) -> Vec<String> {
+    choices
+        .iter()
+        .filter(|Named(name, _)| rates_in(name).is_some_and(|rates| rates == [Decimal::ZERO]))
+        .map(|Named(name, _)| key(name).0.unwrap_or_default().to_owned())
+        .collect()
+}
+
+/// The taxes that have exactly these rates.
+fn with_rates<'a>(taxes: &'a [Tax], rates: &[Decimal]) -> Vec<&'a Tax> {
+    taxes.iter().filter(|tax| tax.rates == rates).collect()
+}
+
+/// Rates as an option names them: `19`, or `9+9`.
+fn rates_text(rates: &[Decimal]) -> String {
+    let texts: Vec<String> = rates.iter().map(ToString::to_string).collect();
+    texts.join("+")
 }
 
 /// The tax that a choice names. Fails if the ERP has no such tax with the choice's rate.
 fn configured<'a>(taxes: &'a [Tax], Named(name, id): &Named) -> Result<&'a Tax, String> {
-    let rate = key(name).1;
     match taxes.iter().find(|tax| tax.id == i64::from(*id)) {
-        Some(tax) if Some(tax.rate) == exact(rate) => Ok(tax),
+        Some(tax) if Some(&tax.rates) == rates_in(name).as_ref() => Ok(tax),
         Some(tax) => Err(format!(
             "--tax {name}={id} names '{}', which has {} %; choose another",
-            tax.name, tax.rate
+            tax.name,
+            rates_text(&tax.rates)
         )),
         None => Err(format!(
             "--tax {name}={id} names no active sales tax of the ERP; choose another"
@@ -101,6 +154,8 @@ pub struct TaxResolver<'a> {
     taxes: &'a [Tax],
     country: Option<&'a str>,
     choices: &'a [Named],
+    /// Whether a tax-free sale to a business in the EU must have a tax.
+    requires_reason: bool,
     found: RefCell<BTreeMap<Wanted, Option<&'a Tax>>>,
 }
 
@@ -112,7 +167,17 @@ impl<'a> TaxResolver<'a> {
             taxes,
             country: country(order),
             choices,
+            requires_reason: true,
             found: RefCell::default(),
+        }
+    }
+
+    /// For a seller who charges no tax. A tax-free order then has a tax only if one is chosen.
+    #[must_use]
+    pub fn without_required_reason(self) -> TaxResolver<'a> {
+        TaxResolver {
+            requires_reason: false,
+            ..self
         }
     }
 
@@ -127,7 +192,32 @@ impl<'a> TaxResolver<'a> {
                 format!("the ERP has more than {MAX_TAXES} sales taxes; archive the unused ones");
             return Err(Failure::Misconfigured(text));
         }
-        let exemption = line
+
+        let rates = tax_rates(line)?;
+        let mut charged = rates.clone();
+        charged.retain(|rate| !rate.is_zero());
+        charged.sort_unstable();
+        if charged.len() > 1 {
+            return self.of_several_rates(&charged);
+        }
+
+        let exemption = self.exemption(line);
+        let mut taxes = Vec::new();
+        for rate in rates {
+            // Only a rate of zero can be an exemption.
+            let wanted = if rate.is_zero() {
+                (rate, exemption)
+            } else {
+                (rate, None)
+            };
+            taxes.extend(self.of_one_rate(wanted)?);
+        }
+        Ok(taxes)
+    }
+
+    /// The scope of the choice that gives a tax-free line its reason.
+    fn exemption(&self, line: &OrderLine) -> Option<&'static str> {
+        let scope = line
             .taxes
             .iter()
             .find_map(|tax| match tax.category.as_deref()? {
@@ -135,42 +225,107 @@ impl<'a> TaxResolver<'a> {
                 EXPORT => Some(EXPORT_SCOPE),
                 _ => None,
             });
-        let mut taxes = Vec::new();
-        for rate in tax_rates(line)? {
-            // Only a rate of zero can be an exemption.
-            let wanted = if rate.is_zero() {
-                (rate, exemption)
-            } else {
-                (rate, None)
-            };
-            let tax = match self.found.borrow_mut().entry(wanted) {
-                Entry::Occupied(known) => *known.get(),
-                Entry::Vacant(new) => {
-                    let tax = of_rate(self.taxes, wanted, self.country, self.choices);
-                    *new.insert(tax.map_err(|detail| self.unmapped(wanted, detail))?)
-                }
-            };
-            if tax.is_none() && !rate.is_zero() {
-                return Err(Failure::Rejected(format!(
-                    "the ERP has no tax of {rate} % on sales; create it there"
-                )));
+
+        let is_chosen = chosen(self.choices, scope, &[Decimal::ZERO]).is_some();
+        if self.requires_reason || is_chosen {
+            scope
+        } else {
+            None
+        }
+    }
+
+    /// The tax of a rate. Only the rate zero can have none.
+    fn of_one_rate(&self, wanted: Wanted) -> Result<Option<&'a Tax>, Failure> {
+        let (rate, exemption) = wanted;
+        let tax = match self.found.borrow_mut().entry(wanted) {
+            Entry::Occupied(known) => *known.get(),
+            Entry::Vacant(new) => {
+                let tax = of_rate(self.taxes, wanted, self.country, self.choices);
+                *new.insert(tax.map_err(|detail| self.unmapped(&[rate], exemption, detail))?)
             }
-            taxes.extend(tax);
+        };
+
+        if tax.is_none() && !rate.is_zero() {
+            return Err(Failure::Rejected(format!(
+                "the ERP has no tax of {rate} % on sales; create it there"
+            )));
+        }
+        Ok(tax)
+    }
+
+    /// The taxes for several rates above zero, which are sorted: the chosen group, else one tax for
+    /// each rate, else the only group with these rates.
+    fn of_several_rates(&self, rates: &[Decimal]) -> Result<Vec<&'a Tax>, Failure> {
+        let mut scopes = [self.country, None].into_iter();
+        if let Some(choice) = scopes.find_map(|scope| chosen(self.choices, scope, rates)) {
+            let group = configured(self.taxes, choice);
+            return Ok(vec![
+                group.map_err(|detail| self.unmapped(rates, None, detail))?,
+            ]);
+        }
+
+        let why_not_singly = match self.one_for_each_rate(rates) {
+            Ok(taxes) => return Ok(taxes),
+            Err(failure) => failure,
+        };
+
+        let groups = with_rates(self.taxes, rates);
+        match groups.len() {
+            0 => Err(why_not_singly),
+            1 => Ok(groups),
+            _ => {
+                let options: Vec<String> = groups
+                    .iter()
+                    .map(|group| as_option(group, self.country))
+                    .collect();
+                let detail = format!(
+                    "the ERP has several matching groups of taxes; choose one: {}",
+                    options.join(", ")
+                );
+                Err(self.unmapped(rates, None, detail))
+            }
+        }
+    }
+
+    /// An ERP applies a tax to a line only once, so two equal rates need two different taxes.
+    fn one_for_each_rate(&self, rates: &[Decimal]) -> Result<Vec<&'a Tax>, Failure> {
+        let mut taxes = Vec::new();
+
+        for equal in rates.chunk_by(Decimal::eq) {
+            let rate = equal[0];
+            if equal.len() == 1 {
+                taxes.extend(self.of_one_rate((rate, None))?);
+                continue;
+            }
+
+            let mut matching = with_rates(self.taxes, &[rate]);
+            matching.retain(|tax| !tax.is_foreign(self.country));
+            if matching.len() != equal.len() {
+                let detail = format!(
+                    "it has {} taxes of {rate} %, and the ERP has {}; create a group of taxes with \
+                     the rates {} there",
+                    equal.len(),
+                    matching.len(),
+                    rates_text(rates)
+                );
+                return Err(self.unmapped(rates, None, detail));
+            }
+            taxes.extend(matching);
         }
         Ok(taxes)
     }
 
     /// Asks for a choice in the narrowest scope, so that it does not decide for other countries.
-    fn unmapped(&self, (rate, exemption): Wanted, detail: String) -> Failure {
+    fn unmapped(&self, rates: &[Decimal], exemption: Option<&str>, detail: String) -> Failure {
         let overriding = self
             .country
-            .filter(|country| chosen(self.choices, Some(country), rate).is_some());
+            .filter(|country| chosen(self.choices, Some(country), rates).is_some());
         let scope = overriding
             .or(exemption)
             .or(self.country)
             .map(|scope| format!("{scope}:"))
             .unwrap_or_default();
-        let missing = Source::Tax(format!("{scope}{}", rate.normalize()));
+        let missing = Source::Tax(format!("{scope}{}", rates_text(rates)));
         Failure::Unmapped {
             missing,
             kind: FailureKind::Conflict,
@@ -181,18 +336,17 @@ impl<'a> TaxResolver<'a> {
 
 /// Adds a choice, in place of any other for the same scope and rate.
 pub(super) fn choose(choices: &mut Vec<Named>, choice: Named) {
-    let (scope, rate) = key(&choice.0);
-    choices.retain(|Named(name, _)| key(name).0 != scope || exact(key(name).1) != exact(rate));
+    let scope = key(&choice.0).0;
+    let rates = rates_in(&choice.0);
+    choices.retain(|Named(name, _)| key(name).0 != scope || rates_in(name) != rates);
     choices.push(choice);
 }
 
 /// The taxes that can be chosen for `name`, such as `DE:19`.
 #[must_use]
 pub fn candidates(taxes: &[Tax], name: &str) -> Vec<Candidate> {
-    let matching = taxes
-        .iter()
-        .filter(|tax| Some(tax.rate) == exact(key(name).1));
-    matching
+    with_rates(taxes, &rates_in(name).unwrap_or_default())
+        .into_iter()
         .map(|tax| Candidate {
             target: tax.id.to_string(),
             name: tax.name.clone(),
@@ -212,22 +366,16 @@ fn of_rate<'a>(
         .flatten()
         .map(Some)
         .chain([None]);
-    if let Some(choice) = scopes.find_map(|scope| chosen(choices, scope, rate)) {
+    if let Some(choice) = scopes.find_map(|scope| chosen(choices, scope, &[rate])) {
         return configured(taxes, choice).map(Some);
     }
-    let matching: Vec<&Tax> = taxes.iter().filter(|tax| tax.rate == rate).collect();
+    let matching = with_rates(taxes, &[rate]);
     let options = |scope| {
         matching
             .iter()
             .map(|tax| as_option(tax, scope))
             .collect::<Vec<_>>()
             .join(", ")
-    };
-    let is_foreign = |tax: &Tax| {
-        tax.country
-            .as_deref()
-            .zip(country)
-            .is_some_and(|(named, ours)| named != ours)
     };
     match matching.as_slice() {
         [] => Ok(None),
@@ -238,7 +386,7 @@ fn of_rate<'a>(
         // A zero tax states a legal reason, which is never guessed.
         _ if rate.is_zero() => Ok(None),
         // Odoo's One Stop Shop may have 13 % for Greece only, although Austria also uses it.
-        [tax] if is_foreign(tax) => Err(format!(
+        [tax] if tax.is_foreign(country) => Err(format!(
             "the only matching tax is named after another country; create one for {}, or choose it explicitly: {}",
             country.unwrap_or_default(),
             options(country)
@@ -257,9 +405,10 @@ fn of_rate<'a>(
 }
 
 /// The option that selects this tax.
-fn as_option(Tax { id, name, rate, .. }: &Tax, scope: Option<&str>) -> String {
+fn as_option(tax: &Tax, scope: Option<&str>) -> String {
     let scope = scope.map(|scope| format!("{scope}:")).unwrap_or_default();
-    format!("--tax {scope}{rate}={id} ('{name}')")
+    let rates = rates_text(&tax.rates);
+    format!("--tax {scope}{rates}={} ('{}')", tax.id, tax.name)
 }
 
 /// What would make orders fail: choices that name no matching tax, and a standard rate that cannot
@@ -290,10 +439,10 @@ pub fn choices(taxes: &[Tax], choices: &[Named]) -> Vec<String> {
         .filter(|rate| !rate.is_zero())
         .collect();
     let of = |rate: Decimal| {
-        let matching: Vec<&Tax> = taxes.iter().filter(|tax| tax.rate == rate).collect();
+        let matching = with_rates(taxes, &[rate]);
         let is_named = |tax: &&&Tax| choices.iter().any(|Named(_, id)| i64::from(*id) == tax.id);
         let general =
-            chosen(choices, None, rate).is_some_and(|choice| configured(taxes, choice).is_ok());
+            chosen(choices, None, &[rate]).is_some_and(|choice| configured(taxes, choice).is_ok());
         let open = matching
             .iter()
             .filter(|tax| !is_named(tax) && (!general || tax.country.is_some()));
@@ -320,9 +469,7 @@ fn tax_free_choice(taxes: &[Tax], choices: &[Named]) -> Option<String> {
     let zero: Vec<String> = zero
         .map(|tax| format!("{} ('{}')", tax.id, tax.name))
         .collect();
-    let is_chosen = choices
-        .iter()
-        .any(|Named(name, _)| exact(key(name).1) == Some(Decimal::ZERO));
+    let is_chosen = !tax_free_scopes(choices).is_empty();
     (!zero.is_empty() && !is_chosen).then(|| {
         format!(
             "for tax-free orders, choose --tax EU:0=ID (businesses in the EU) and --tax EXPORT:0=ID (outside the EU) \
@@ -334,9 +481,13 @@ fn tax_free_choice(taxes: &[Tax], choices: &[Named]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use model::body::Body;
+    use model::order::Order;
     use rust_decimal::Decimal;
+    use serde_json::{Value, json};
 
-    use super::{Tax, check, choices, of_rate, problems};
+    use super::{Tax, TaxResolver, check, choices, of_rate, problems};
+    use crate::Failure;
     use crate::erp::options::Named;
 
     fn taxes() -> Vec<Tax> {
@@ -405,6 +556,84 @@ mod tests {
             );
             let tax = tax.map(|tax| tax.map(|tax| tax.id)).map_err(drop);
             assert_eq!(tax, found, "{rate} {exemption:?} {country:?} {choices:?}");
+        }
+    }
+
+    /// An order to a country, with one line that has these taxes.
+    fn order(country: &str, taxes: &Value) -> Order {
+        let order = json!({
+            "customerId": "c", "currency": "EUR", "shippingAddress": {"country": country},
+            "items": [{"sku": "A", "qty": 1, "total": "10", "taxes": taxes}],
+        });
+        let order = model::json::parse(order.to_string().as_bytes()).expect("it is JSON");
+        Order::read(&order).expect("it is an order")
+    }
+
+    /// The ids of the line's taxes, or what an operator has to map.
+    fn outcome(resolver: &TaxResolver<'_>, order: &Order) -> String {
+        match resolver.of_line(&order.items[0]) {
+            Ok(taxes) => format!("{:?}", taxes.iter().map(|tax| tax.id).collect::<Vec<_>>()),
+            Err(Failure::Unmapped { missing, .. }) => missing.to_string(),
+            Err(failure) => failure.to_string(),
+        }
+    }
+
+    #[test]
+    fn several_taxes_on_a_line_stay_several() {
+        let single = |id, name: &str, rate: i64| Tax::new(id, name.to_owned(), rate.into(), false);
+        let parts = [single(1, "Central", 9), single(2, "State", 9)];
+        let group = |id| Tax::group(id, "GST".to_owned(), &parts).expect("it has two taxes");
+        let all = [
+            parts[0].clone(),
+            parts[1].clone(),
+            single(3, "Third", 9),
+            single(4, "9.0% NL VAT", 9),
+            single(5, "City", 8),
+            single(6, "Between states", 18),
+            group(7),
+            group(8),
+        ];
+
+        for (rates, in_erp, choices, expected) in [
+            (&[9, 9][..], &[1, 2][..], &[][..], "[1, 2]"),
+            (&[9, 9], &[1, 2, 4], &["IN:9=1"], "[1, 2]"),
+            (&[9, 8, 9], &[1, 2, 5], &[], "[5, 1, 2]"),
+            (&[9, 8], &[1, 2, 5], &["9=2"], "[5, 2]"),
+            (&[9, 9], &[1], &[], "tax:IN:9+9"),
+            (&[9, 9], &[1, 2, 3], &["IN:9=1"], "tax:IN:9+9"),
+            (&[9, 9], &[6, 7], &[], "[7]"),
+            (&[9, 9], &[7, 8], &[], "tax:IN:9+9"),
+            (&[9, 9], &[1, 2, 7, 8], &["IN:9+9=8"], "[8]"),
+            // One tax of the same sum is another tax, and so is a group.
+            (&[9, 9], &[6], &["IN:9+9=6"], "tax:IN:9+9"),
+            (&[18], &[6, 7], &[], "[6]"),
+        ] {
+            let mut taxes = all.to_vec();
+            taxes.retain(|tax| in_erp.contains(&tax.id));
+            let of_line: Value = rates.iter().map(|rate| json!({"rate": rate})).collect();
+            let order = order("IN", &of_line);
+            let choices = named(choices);
+
+            let resolver = TaxResolver::new(&order, &taxes, &choices);
+            let found = outcome(&resolver, &order);
+            assert_eq!(found, expected, "{rates:?} {in_erp:?} {choices:?}");
+        }
+    }
+
+    #[test]
+    fn a_seller_without_tax_need_not_choose_one_for_a_business_in_the_eu() {
+        let order = order("AT", &json!([{"rate": 0, "category": "K"}]));
+        let taxes = taxes();
+
+        for (choices, as_a_rule, without_tax) in
+            [(&[][..], "tax:EU:0", "[]"), (&["EU:0=11"], "[11]", "[11]")]
+        {
+            let choices = named(choices);
+            let resolver = || TaxResolver::new(&order, &taxes, &choices);
+
+            assert_eq!(outcome(&resolver(), &order), as_a_rule);
+            let resolver = resolver().without_required_reason();
+            assert_eq!(outcome(&resolver, &order), without_tax);
         }
     }
 

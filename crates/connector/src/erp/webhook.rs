@@ -4,21 +4,28 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clap::{ArgMatches, Args, Command, ValueEnum};
+use clap::{ArgMatches, Args, Command};
 use model::json;
 use model::time::Timestamp;
-use serde::{Deserialize, Serialize};
 use url::Url;
 
 use super::options::GatewayOptions;
 use super::signature::SigningKey;
-use super::{Driver, Failure, Gateway, MessageType, Outgoing, Receipt, Verification, unsupported};
+use super::{
+    Capabilities, Driver, Failure, Gateway, MessageType, Outgoing, Receipt, Verification,
+    unsupported,
+};
+use super::{Report, ReportRequest};
 use crate::http::{Client, Peer, Request, Response, retry_after};
 use crate::outcome::shortened;
 use crate::{Access, Settings};
 
+mod options;
+mod reports;
 mod shop;
 
+use options::{Options, UnknownOutcome};
+pub use reports::SALE_NOT_FOUND;
 pub use shop::ShopWebhook;
 
 /// The `--kind` of a webhook, to an ERP or to a shop.
@@ -37,37 +44,21 @@ const PING_ID: &str = "msg_check";
 /// The timeout of `erp check`.
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What the tenant's receiver guarantees.
-#[derive(Args, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Options {
-    /// What to do when it is unknown whether a message arrived.
-    #[arg(long, value_enum, default_value_t)]
-    #[serde(default)]
-    unknown_outcome: UnknownOutcome,
-}
-
-impl GatewayOptions for Options {}
-
-/// What to do when it is unknown whether a message arrived.
-#[derive(Clone, Copy, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum UnknownOutcome {
-    /// Look it up with GET URL/REFERENCE: 200 means found; 404 counts only after the settle window.
-    #[default]
-    Lookup,
-    /// Resend it: the receiver deduplicates by Idempotency-Key.
-    Resend,
-    /// Hold it for an operator.
-    Hold,
-}
-
 /// The driver of the kind `webhook`.
 pub struct WebhookDriver;
 
 impl Driver for WebhookDriver {
     fn name(&self) -> &'static str {
         KIND
+    }
+
+    fn capabilities(&self, options: &str) -> Capabilities {
+        // Unreadable options are reported when the gateway is opened.
+        Options::read(options).unwrap_or_default().capabilities()
+    }
+
+    fn reports_books(&self, options: &str) -> bool {
+        Options::read(options).is_ok_and(|options| options.reports_sales)
     }
 
     fn declare(&self, command: Command) -> Command {
@@ -89,7 +80,9 @@ struct Webhook {
     url: Url,
     /// The current key and, during a rotation, the previous one.
     keys: Vec<SigningKey>,
-    unknown_outcome: UnknownOutcome,
+    /// The name and the value of each `--header`.
+    extra_headers: Vec<(String, String)>,
+    options: Options,
 }
 
 /// What a webhook needs of a message, whether it goes to an ERP or to a shop.
@@ -120,13 +113,23 @@ impl Webhook {
         if let Some(previous) = access.secrets.previous(name) {
             keys.push(signing_key(&format!("{name}_PREVIOUS"), previous)?);
         }
-        let Options { unknown_outcome } = Options::read(settings.options)?;
+        let options = Options::read(settings.options)?;
         Ok(Webhook {
             client: access.client.with_peer(peer),
             url,
             keys,
-            unknown_outcome,
+            extra_headers: options.extra_headers(&access.secrets)?,
+            options,
         })
+    }
+
+    /// A request to the receiver, with the connection's extra headers.
+    fn request(&self, method: &str, url: Url) -> Request {
+        let mut request = Request::new(method, url);
+        for (name, value) in &self.extra_headers {
+            request = request.header(name, value);
+        }
+        request
     }
 
     /// The value of `webhook-signature`: one signature for each key, separated by spaces.
@@ -165,7 +168,8 @@ impl Webhook {
     async fn post(&self, delivery: &Envelope<'_>) -> Result<Response, Failure> {
         let id = delivery.message_id;
         let timestamp = delivery.now.and_utc().timestamp();
-        let request = Request::new("POST", self.url.clone())
+        let request = self
+            .request("POST", self.url.clone())
             .header("content-type", "application/json")
             .header("webhook-id", id)
             .header("webhook-timestamp", timestamp)
@@ -187,7 +191,7 @@ impl Webhook {
         now: Timestamp,
     ) -> Result<Request, Failure> {
         let timestamp = now.and_utc().timestamp();
-        let request = Request::new("GET", self.lookup_url(reference)?);
+        let request = self.request("GET", self.lookup_url(reference)?);
         Ok(request
             // RFC 9111, section 5.2.1.4. Varnish ignores it, but bypasses its cache for cookies.
             .header("cache-control", "no-cache")
@@ -200,6 +204,8 @@ impl Webhook {
     async fn lookup(&self, delivery: &Envelope<'_>) -> Result<Option<Receipt>, Failure> {
         let peer = self.client.peer();
         let request = self.lookup_request(delivery.reference, delivery.message_id, delivery.now)?;
+        // The response may describe a long sale, and `erpReference` can be read only from all of it.
+        let request = request.max_response(reports::MAX_REPORT);
         let response = self.client.send(request).await?;
         match response.status {
             // A proxy reports the ERP as down (520 to 530 are Cloudflare's). A lookup has no
@@ -363,14 +369,39 @@ fn reason(response: &Response) -> String {
 
 #[async_trait]
 impl Gateway for Webhook {
+    #[expect(clippy::match_same_arms, reason = "each arm has a reason of its own")]
     fn verification(&self, message_type: MessageType) -> Verification {
-        match (self.unknown_outcome, message_type) {
+        // A receiver that follows the desired state ignores a sequence that it has already applied.
+        let is_only_state = message_type.is_change()
+            || message_type == MessageType::OrderCancelled
+            || message_type == MessageType::OrderReopened;
+        if is_only_state && self.options.capabilities().follows_desired_state {
+            return Verification::ResendState;
+        }
+
+        match (self.options.unknown_outcome, message_type) {
             // Cancelling is idempotent for any receiver.
             (_, MessageType::OrderCancelled) | (UnknownOutcome::Resend, _) => Verification::Resend,
+            // A report can list money by its identity.
+            (UnknownOutcome::Lookup, MessageType::PaymentReceived | MessageType::RefundCreated)
+                if self.options.reports_sales =>
+            {
+                Verification::LookupIfListed
+            }
+            (UnknownOutcome::Lookup, MessageType::PaymentReversed)
+                if self.options.reports_sales =>
+            {
+                Verification::LookupThenSend
+            }
+            // A receiver that accepts these types applies each of them once, by its identity.
+            (
+                UnknownOutcome::Lookup,
+                MessageType::RefundWithdrawn | MessageType::PaymentReversed,
+            ) => Verification::Resend,
             (UnknownOutcome::Lookup, MessageType::OrderCreated | MessageType::OrderReplaced) => {
                 Verification::LookupAndWait
             }
-            // The lookup finds orders, but not payments or refunds.
+            // Without a report, the lookup finds orders, but not payments or refunds.
             (UnknownOutcome::Lookup | UnknownOutcome::Hold, _) => Verification::Manual,
         }
     }
@@ -382,7 +413,7 @@ impl Gateway for Webhook {
             .timeout(PING_TIMEOUT);
         let response = self.client.send(request).await?;
         let status = response.status;
-        let looks_up = self.unknown_outcome == UnknownOutcome::Lookup;
+        let looks_up = self.options.unknown_outcome == UnknownOutcome::Lookup;
         let wrong = |text: &str| {
             Err(Failure::Misconfigured(format!(
                 "{peer} returned {status}: {text}"
@@ -399,6 +430,12 @@ impl Gateway for Webhook {
                 "got an HTML page instead of an API response; check for a login or a firewall in front of {peer}. \
                  Apache needs 'AllowEncodedSlashes NoDecode'"
             )),
+            404 if self.options.reports_sales && !reports::says_sale_not_found(&response) => {
+                Ok(format!(
+                    "{}; without \"code\": \"{SALE_NOT_FOUND}\" in that response, a missing sale is not noticed",
+                    reachable(peer, status)
+                ))
+            }
             200 | 404 | 408 | 425 | 429 => Ok(reachable(peer, status)),
             _ if looks_up => wrong(
                 "a lookup must return 200 or 404; otherwise set --unknown-outcome to resend or hold",
@@ -408,12 +445,26 @@ impl Gateway for Webhook {
     }
 
     async fn find(&self, message: &Outgoing) -> Result<Option<Receipt>, Failure> {
+        let is_listed_money = matches!(
+            message.message_type,
+            MessageType::PaymentReceived
+                | MessageType::RefundCreated
+                | MessageType::PaymentReversed
+        );
+        if is_listed_money && self.options.reports_sales {
+            return self.find_money(message).await;
+        }
+
         self.lookup(&self.envelope(message)).await
+    }
+
+    async fn report(&self, request: ReportRequest<'_>) -> Result<Report, Failure> {
+        self.read_report(request).await
     }
 
     async fn send(&self, message: &Outgoing) -> Result<Receipt, Failure> {
         // A receiver that does not know the type might acknowledge it as a duplicate of the order.
-        if message.message_type.needs_capability() {
+        if !self.options.accepts(message.message_type) {
             return Err(unsupported(message.message_type));
         }
         self.deliver(&self.envelope(message)).await

@@ -38,6 +38,8 @@ pub enum Subject {
     Shipping,
     /// The cancellation of the order.
     Cancellation,
+    /// The ERP's rejection of the order. Sent twice, it may notify the customer twice.
+    Rejection,
 }
 
 /// What a shop is told about one of its orders.
@@ -64,6 +66,11 @@ pub enum ShopMessage {
         /// What had shipped by then.
         fulfilment: Fulfilment,
     },
+    /// The ERP has rejected the order. Only a webhook that has asked for it is told.
+    Rejected {
+        /// The ERP's reason, as an operator reads it.
+        reason: String,
+    },
 }
 
 impl ShopMessage {
@@ -88,6 +95,7 @@ impl ShopMessage {
                     nullable(replaced_tracking_number.as_deref()),
                 ));
             }
+            ShopMessage::Rejected { reason } => fields.push(("reason", reason.as_str().into())),
             ShopMessage::Fulfilled | ShopMessage::Cancelled { .. } => {}
         }
         fields
@@ -96,6 +104,11 @@ impl ShopMessage {
     /// Reads a stored payload. `None` if it is unreadable, or was erased.
     #[must_use]
     pub fn read(subject: Subject, payload: &Json) -> Option<ShopMessage> {
+        if subject == Subject::Rejection {
+            let reason = payload.text("reason")?.to_owned();
+            return Some(ShopMessage::Rejected { reason });
+        }
+
         let fulfilment = payload.text("fulfilment").and_then(Fulfilment::from_text);
         if subject == Subject::Cancellation {
             return Some(ShopMessage::Cancelled {
@@ -131,7 +144,7 @@ impl ShopMessage {
                 Some(*fulfilment)
             }
             ShopMessage::Fulfilled => Some(Fulfilment::Shipped),
-            ShopMessage::TrackingChanged { .. } => None,
+            ShopMessage::TrackingChanged { .. } | ShopMessage::Rejected { .. } => None,
         }
     }
 }
@@ -191,6 +204,11 @@ mod tests {
             (
                 Subject::Cancellation,
                 r#""fulfilment":"open""#.to_owned(),
+                false,
+            ),
+            (
+                Subject::Rejection,
+                r#""reason":"unknown SKU""#.to_owned(),
                 false,
             ),
         ] {

@@ -1,10 +1,11 @@
 //! Decides when an invoice is created, and which drafts are posted.
 //!
-//! A posted document cannot be undone. So the service posts an invoice only if all of the order's
-//! documents together give its net sale, and it leaves alone what staff have taken over.
+//! A posted document cannot be undone. So the service posts only what passes
+//! [the check](super::proof), and it leaves alone what staff have taken over.
 
 use rust_decimal::Decimal;
 
+use super::proof::{Finding, Proof};
 use super::{Booking, BookingOptions, Obstacle};
 use crate::ledger::{DocumentKind, Ledger};
 use crate::sale::{
@@ -54,8 +55,7 @@ impl<'a> Invoicing<'a> {
     }
 
     fn step_for_invoice(&self) -> Option<Booking> {
-        let is_ours_now = self.options.invoices && self.options.is_invoice_due;
-        if !is_ours_now || self.status != SaleStatus::Confirmed || self.have_staff_taken_over() {
+        if !self.is_ours_to_invoice() {
             return None;
         }
 
@@ -63,22 +63,41 @@ impl<'a> Invoicing<'a> {
             return Some(Booking::CreateInvoice);
         }
 
-        // The draft stays a draft if the documents are off by more than rounding.
-        let shortfall = self.shortfall().unwrap_or_default();
-        if shortfall.abs() > self.tolerance {
-            return None;
-        }
-        if let Some(rounding) = self.rounding_line(shortfall) {
-            return Some(rounding);
-        }
+        let Some(draft) = self.draft_invoice() else {
+            return self.rounding_line();
+        };
+        let document = draft.id.clone();
 
-        let draft = self
-            .new_drafts()
-            .find(|draft| draft.origin == DocumentOrigin::Sale)?;
-        Some(Booking::Post {
-            document: draft.id.clone(),
-            book_on: None,
-        })
+        match self.check(draft) {
+            Finding::Flawed(_) => None,
+            Finding::PredatesSetting => Some(Booking::ApplySettings { document }),
+            Finding::Proven => self.rounding_line().or(Some(Booking::Post {
+                document,
+                book_on: None,
+            })),
+        }
+    }
+
+    fn is_ours_to_invoice(&self) -> bool {
+        self.options.invoices
+            && self.options.is_invoice_due
+            && self.status == SaleStatus::Confirmed
+            && !self.have_staff_taken_over()
+    }
+
+    /// The oldest new draft that the ERP has made from the sale.
+    fn draft_invoice(&self) -> Option<&'a SaleDocument> {
+        self.new_drafts()
+            .find(|draft| draft.origin == DocumentOrigin::Sale)
+    }
+
+    fn check(&self, draft: &SaleDocument) -> Finding {
+        let proof = Proof {
+            ledger: self.ledger,
+            books: self.books,
+            documents: &self.valid,
+        };
+        proof.check(draft)
     }
 
     /// Whether staff have reset, cancelled or reversed an invoice. They are correcting something
@@ -168,8 +187,10 @@ impl<'a> Invoicing<'a> {
 
     /// The line that adds the missing cents to the newest draft. The ERP rounds each document on
     /// its own, and those cents would otherwise stay open on the customer's account.
-    fn rounding_line(&self, shortfall: Decimal) -> Option<Booking> {
-        if !self.options.adds_rounding || shortfall.is_zero() {
+    fn rounding_line(&self) -> Option<Booking> {
+        let shortfall = self.shortfall()?;
+        let is_rounding = !shortfall.is_zero() && shortfall.abs() <= self.tolerance;
+        if !self.options.adds_rounding || !is_rounding {
             return None;
         }
 
@@ -195,18 +216,11 @@ impl<'a> Invoicing<'a> {
         })
     }
 
-    /// Posts the oldest of our draft credit notes that the posted invoices still cover.
+    /// Posts the oldest credit note that is due and passes the check.
     fn step_for_credit_note(&self) -> Option<Booking> {
-        if !self.invoices().any(SaleDocument::is_posted) {
-            return None;
-        }
-
-        let posted = self.valid.iter().filter(|document| document.is_posted());
-        let creditable: Decimal = posted.map(|document| document.signed_total()).sum();
         let note = self
-            .new_drafts()
-            .filter(|note| self.is_ours_to_post(note))
-            .find(|note| note.total <= creditable + self.tolerance)?;
+            .due_credit_notes()
+            .find(|note| self.check(note) == Finding::Proven)?;
 
         // A refund can be older than the invoice. Its credit note keeps the refund's date, but must
         // not lower the revenue of a period that does not have the invoice yet.
@@ -224,6 +238,17 @@ impl<'a> Invoicing<'a> {
         })
     }
 
+    /// Our draft credit notes that the posted invoices still cover, oldest first.
+    fn due_credit_notes(&self) -> impl Iterator<Item = &'a SaleDocument> {
+        let is_invoiced = self.invoices().any(SaleDocument::is_posted);
+        let posted = self.valid.iter().filter(|document| document.is_posted());
+        let creditable: Decimal = posted.map(|document| document.signed_total()).sum();
+
+        self.new_drafts().filter(move |note| {
+            is_invoiced && self.is_ours_to_post(note) && note.total <= creditable + self.tolerance
+        })
+    }
+
     fn is_ours_to_post(&self, note: &SaleDocument) -> bool {
         match &note.origin {
             DocumentOrigin::Refund { refund_id, .. } => {
@@ -236,9 +261,31 @@ impl<'a> Invoicing<'a> {
         }
     }
 
-    /// What is left for staff once the service has no further step. Only an order that the service
-    /// should have invoiced by now has an obstacle.
+    /// The first draft that the service would have posted, if it had passed the check.
+    fn unproven_draft(&self) -> Option<Obstacle> {
+        let mut drafts = Vec::new();
+        if self.is_ours_to_invoice() {
+            drafts.extend(self.draft_invoice());
+        }
+        drafts.extend(self.due_credit_notes());
+
+        for draft in drafts {
+            if let Finding::Flawed(flaw) = self.check(draft) {
+                let kind = draft.kind;
+                return Some(Obstacle::Unproven { kind, flaw });
+            }
+        }
+
+        None
+    }
+
+    /// What is left for staff once the service has no further step.
     pub(super) fn obstacle(&self) -> Option<Obstacle> {
+        if let Some(unproven) = self.unproven_draft() {
+            return Some(unproven);
+        }
+
+        // Nothing else is missing until the service should have invoiced the order.
         if !self.options.invoices || !self.options.is_invoice_due {
             return None;
         }

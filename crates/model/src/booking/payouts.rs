@@ -3,11 +3,14 @@
 //! A customer pays 100 by card, and is refunded 30. The card provider has returned those 30, so the
 //! service books them in the card journal. If staff have already booked 10 to that customer for
 //! this sale, the service books only 20. A journal never pays out more than it has received.
+//!
+//! A refund that went back by bank is left to staff, and one that may have waits for an answer.
 
 use rust_decimal::Decimal;
 
 use super::{Obstacle, Payout};
 use crate::ledger::{Ledger, RefundEntry};
+use crate::refund::ReturnedVia;
 use crate::sale::{ErpId, MoneyBooking, MoneyOrigin, MoneyStatus, SaleMoney, UnassignedMoney};
 use crate::tolerance;
 
@@ -27,18 +30,28 @@ pub(super) fn missing(
     invoiced_customer: Option<&ErpId>,
     refund_ids: &[String],
 ) -> Vec<Result<Payout, Obstacle>> {
-    // Whoever books an order's payments also books its payouts. If staff have cancelled all that
-    // was received, the comparison reports that cause, and the payouts wait.
-    let mut journals = payment_journals(ledger, money);
+    // If staff have cancelled all that was received, the comparison reports that cause, and the
+    // payouts wait. The questions do not, because an answer can make a payout due.
     let has_received = money.posted().any(|one| one.amount > Decimal::ZERO);
-    if journals.is_empty() || !has_received {
-        return Vec::new();
+    if !has_received {
+        let questions = ledger.refunds().iter().filter_map(|refund| {
+            let unpaid = refund.moved() - paid_out_for(refund, money);
+            question_about(refund, unpaid, refund_ids)
+        });
+        return questions.map(Err).collect();
     }
+
+    let money = &without_reversals(ledger, money);
+    let mut journals = payment_journals(ledger, money);
 
     // The refunds that are left to staff come first. Staff's outgoing payments count for those
     // refunds before ours, and those refunds use up their share of the journals too.
     let mut refunds: Vec<&RefundEntry> = ledger.refunds().iter().collect();
     refunds.sort_by_key(|refund| id_if_ours(refund, money, refund_ids).is_some());
+
+    // A refund that may have moved no money comes last. If it took a booking that is meant for one
+    // of ours, that one would be paid out twice.
+    refunds.sort_by_key(|refund| refund.returned_via() == ReturnedVia::Unknown);
 
     // But a booking of exactly 30 is for the refund of 30, and not partly for staff's refund of 20.
     refunds.sort_by_key(|refund| !has_booking_of_same_amount(refund, ledger, money));
@@ -57,6 +70,8 @@ pub(super) fn missing(
         let covered = unpaid.min(paid_out_for_any_refund);
         paid_out_for_any_refund -= covered;
         unpaid -= covered;
+
+        missing.extend(question_about(refund, unpaid, refund_ids).map(Err));
 
         let our_id = id_if_ours(refund, money, refund_ids);
         for journal in &mut journals {
@@ -91,6 +106,55 @@ pub(super) fn missing(
     missing
 }
 
+/// The obstacle of a refund whose `unpaid` part the service would pay out, if it knew that the money
+/// has left the payment provider.
+fn question_about(
+    refund: &RefundEntry,
+    unpaid: Decimal,
+    refund_ids: &[String],
+) -> Option<Obstacle> {
+    if refund.returned_via() != ReturnedVia::Unknown || unpaid <= Decimal::ZERO {
+        return None;
+    }
+
+    Some(Obstacle::ReturnUnknown {
+        refund_id: id_if_listed(refund, refund_ids)?.clone(),
+        amount: unpaid,
+    })
+}
+
+/// The sale's money without the bookings that staff have made for the order's reversals.
+///
+/// A customer is refunded 30, and charges 70 back. Staff's booking of 70 is for the chargeback, so
+/// it neither pays the refund out nor stops its payout.
+fn without_reversals(ledger: &Ledger, money: &SaleMoney) -> SaleMoney {
+    let mut rest = money.clone();
+
+    for entry in ledger.reversals() {
+        let amount = -entry.reversal.amount;
+
+        let of_sale = rest.bookings.iter().position(|booking| {
+            let names_refund = ledger.refunds().iter().any(|one| booking.is_payout_of(one));
+            let counts = booking.status == MoneyStatus::Posted;
+            counts && booking.is_by_staff() && !names_refund && booking.amount == amount
+        });
+        if let Some(place) = of_sale {
+            rest.bookings.remove(place);
+            continue;
+        }
+
+        if let Some(place) = rest.unassigned.iter().position(|one| one.amount == amount) {
+            rest.unassigned.remove(place);
+        }
+    }
+
+    rest
+}
+
+fn id_if_listed<'a>(refund: &'a RefundEntry, refund_ids: &[String]) -> Option<&'a String> {
+    refund.id.as_ref().filter(|id| refund_ids.contains(id))
+}
+
 /// The refund's id, if the service is to pay it out. A payout that staff have cancelled is not
 /// booked again, so its refund is left to staff.
 fn id_if_ours<'a>(
@@ -102,17 +166,18 @@ fn id_if_ours<'a>(
         .bookings
         .iter()
         .any(|booking| booking.status == MoneyStatus::Cancelled && booking.is_payout_of(refund));
-    if was_cancelled {
+    if was_cancelled || !refund.returned_via().is_by_provider() {
         return None;
     }
 
-    refund.id.as_ref().filter(|id| refund_ids.contains(id))
+    id_if_listed(refund, refund_ids)
 }
 
 /// The journals from which the service may pay out, in the order of their first payments.
 ///
 /// A journal stays the service's when staff cancel our payment and enter it again there. Any other
 /// journal is reconciled by staff with their bank statements, which would book our payout again.
+/// If staff have deleted our payment, nothing shows which journal was the service's.
 fn payment_journals<'a>(ledger: &Ledger, money: &'a SaleMoney) -> Vec<PaymentJournal<'a>> {
     let mut journals: Vec<PaymentJournal<'_>> = Vec::new();
 

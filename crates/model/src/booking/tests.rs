@@ -82,6 +82,7 @@ fn book(step: &Booking, facts: &mut Vec<String>) -> String {
             ));
             format!("{amount} from {journal} to {customer}")
         }
+        Booking::ApplySettings { .. } => panic!("the notation has no settings"),
         Booking::Match(_) => panic!("the notation has no open items"),
     }
 }
@@ -97,7 +98,12 @@ fn describe(obstacle: &Obstacle) -> String {
         Obstacle::PossiblyPaidOut {
             amount, bookings, ..
         } => format!("{amount} may be {}", bookings.join(" or ")),
+        Obstacle::ReturnUnknown { amount, .. } => format!("ask about {amount}"),
         Obstacle::NoJournalCovers { amount, .. } => format!("{amount} uncovered"),
+        Obstacle::Unproven {
+            kind,
+            flaw: Flaw::Total { expected, found },
+        } => format!("{kind}: {found} for {expected}"),
         without_figures => format!("{without_figures:?}"),
     }
 }
@@ -118,7 +124,7 @@ fn documents_come_before_payouts_and_an_obstacle_holds_up_only_its_own_step() {
     check(everything, &[
         (REFUNDED, "payment 100, credit 30 draft", "create invoice 100, post invoice 100, post credit 30, 30 from card to anna"),
         (REFUNDED, "payment 100, credit 30, invoice 100, payout 30", ""),
-        (REFUNDED, "payment 100, credit 30 draft, total 95", "create invoice 95, 30 from card to anna, DraftInvoice"),
+        (REFUNDED, "payment 100, credit 30 draft, total 95", "create invoice 95, 30 from card to anna, invoice: 65 for 70"),
         (REFUNDED, "payment 100, invoice 100 reset, unassigned -30", "DraftInvoice, 30 may be U-30"),
     ]);
 }
@@ -131,9 +137,9 @@ fn an_invoice_is_posted_only_if_the_documents_give_the_net_sale() {
         ("pay 100", "invoice 100 draft", "post invoice 100"),
         ("pay 100", "invoice 100", ""),
         ("pay 100", "total 99.97", "create invoice 99.97, add 0.03 to invoice, post invoice 100"),
-        ("pay 100", "total 99.96", "create invoice 99.96, DraftInvoice"),
+        ("pay 100", "total 99.96", "create invoice 99.96, invoice: 99.96 for 100"),
         // The refund's credit note has yet to arrive.
-        ("pay 100, refund 30", "", "create invoice 100, DraftInvoice"),
+        ("pay 100, refund 30", "", "create invoice 100, invoice: 100 for 70"),
         ("pay 100, edit 11 1", "invoice 100, total 130", "create invoice 30, post invoice 30"),
         // The ERP offers 30 more, which the order does not have.
         ("pay 100", "invoice 100, total 130", "PartlyInvoiced"),
@@ -176,6 +182,11 @@ fn a_credit_note_is_posted_once_posted_invoices_cover_it() {
         (REFUNDED, "invoice 100 day=2027-02-01, credit 30 draft day=2027-01-20", "post credit 30 on 2027-02-01"),
         (REFUNDED, "invoice 100 day=2027-02-01, credit 30 draft day=2027-02-02", "post credit 30"),
         (REFUNDED, "invoice 100, credit 30 reset", "DraftCreditNote"),
+        // A credit note must equal its credit, unless staff have credited the rest.
+        (REFUNDED, "invoice 100, credit 35 draft for=30", "credit_note: 35 for 30"),
+        (REFUNDED, "invoice 100, credit 25 draft for=30", "credit_note: 25 for 30"),
+        (REFUNDED, "invoice 100, note 5, credit 25 draft for=30", "post credit 25"),
+        ("pay 100, edit 5 1", "total 60, invoice 100, correction 40 draft", "credit_note: 60 for 70"),
         (REFUNDED, "invoice 100, note 80, credit 30 draft", "DraftCreditNote"),
         ("pay 100, edit 5 1", "total 70.01, invoice 100, correction 29.99 draft", "add 0.01 to correction, post correction 30"),
         // The refund is deleted, or an edit has turned its credit into a repayment.
@@ -236,7 +247,8 @@ fn a_journal_pays_out_no_more_than_it_has_received() {
     #[rustfmt::skip]
     check(only_second_payout, &[
         (TWO_REFUNDS, "", ""),
-        (TWO_REFUNDS, "staff 100", ""),
+        // Staff have deleted our payment, and entered it again.
+        (TWO_REFUNDS, "staff 100", "30 uncovered"),
         (TWO_REFUNDS, "payment 100 cancelled", ""),
         (TWO_REFUNDS, "payment 100", "30 from card to anna"),
         (TWO_REFUNDS, "payment 25, payment 9 in=wallet", "5 from card to anna, 9 from wallet to anna, 16 uncovered"),
@@ -274,6 +286,38 @@ fn only_money_that_has_moved_is_paid_out() {
         ("refund 10, pay 90", "payment 90", ""),
         ("pay 100, edit 5 1, refund 30", "payment 100", "30 from card to anna"),
         ("pay 100, cancel, refund 100", "payment 100, cancelled", "100 from card to anna"),
+    ]);
+}
+
+#[test]
+fn only_what_the_provider_has_returned_is_paid_out() {
+    #[rustfmt::skip]
+    check(only_payouts, &[
+        ("pay 100, refund 30, via 30 unknown", "payment 100", "ask about 30"),
+        ("pay 100, refund 30, via 30 dashboard", "payment 100", "30 from card to anna"),
+        ("pay 100, refund 30, via 30 bank", "payment 100", ""),
+        ("pay 100, refund 30, via 30 none", "payment 100", ""),
+        ("pay 100, refund 30, via 30 unknown, refund 10", "payment 100", "10 from card to anna, ask about 30"),
+        // Nothing is asked about money that is booked already, or that was never paid.
+        ("pay 100, refund 30, via 30 unknown", "payment 100, staff -30 in=bank", ""),
+        ("pay 100, refund 30, via 30 unknown", "payment 100, payout 30", ""),
+        ("pay 100, refund 30, via 30 unknown, refund 30.0", "payment 100, staff -30 in=bank", "ask about 30"),
+        ("pay 100, refund 30, via 30 unknown", "payment 100 cancelled", "ask about 30"),
+        ("refund 10, via 10 unknown, pay 90", "payment 90", ""),
+    ]);
+}
+
+#[test]
+fn a_reversal_is_neither_booked_nor_taken_for_a_payout() {
+    const BOTH: &str = "pay 100, refund 30, reverse 70";
+    #[rustfmt::skip]
+    check(only_payouts, &[
+        ("pay 100, reverse 100", "payment 100", ""),
+        (BOTH, "payment 100", "30 from card to anna"),
+        (BOTH, "payment 100, staff -70", "30 from card to anna"),
+        (BOTH, "payment 100, unassigned -70", "30 from card to anna"),
+        (BOTH, "payment 100, staff -30", ""),
+        (BOTH, "payment 100, staff -70, staff -30", ""),
     ]);
 }
 

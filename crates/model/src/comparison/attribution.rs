@@ -18,7 +18,7 @@ pub struct CustomerOrder {
     /// What an operator calls the order.
     name: String,
     created_at: Timestamp,
-    /// The amounts of its payments and refunds, all above zero.
+    /// The amounts of its payments, refunds and reversals, all above zero.
     amounts: Vec<Decimal>,
     /// What the customer has yet to pay for it.
     unpaid: Decimal,
@@ -38,6 +38,7 @@ impl CustomerOrder {
         let paid_by_hand = ledger.paid() + ledger.paid_ahead() - amounts.iter().sum::<Decimal>();
         amounts.push(paid_by_hand);
         amounts.extend(ledger.refunds().iter().map(RefundEntry::moved));
+        amounts.extend(ledger.reversals().iter().map(|one| one.reversal.amount));
         amounts.retain(|amount| *amount > Decimal::ZERO);
 
         CustomerOrder {

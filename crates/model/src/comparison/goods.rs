@@ -5,7 +5,7 @@ use rust_decimal::Decimal;
 use super::{ComparedLine, Difference, DifferenceKind};
 use crate::ledger::{Goods, Ledger};
 use crate::order::OrderLine;
-use crate::sale::{MatchedLine, QUANTITY_DIGITS, Sale, SaleLine};
+use crate::sale::{MatchedLine, QUANTITY_DIGITS, Sale, SaleLine, Unreported};
 use crate::shipment::Shipment;
 
 /// The ERP's quantities of one line.
@@ -65,8 +65,7 @@ pub(super) struct GoodsComparison<'a> {
 }
 
 impl<'a> GoodsComparison<'a> {
-    /// Matches the lines of both sides. There are none if the sale lacks its lines or its
-    /// shipments.
+    /// Matches the lines of both sides. There are none if the sale lacks its lines.
     pub(super) fn new(
         ledger: &'a Ledger,
         sale: &'a Sale,
@@ -78,9 +77,12 @@ impl<'a> GoodsComparison<'a> {
             lines: Vec::new(),
             other_lines: Vec::new(),
         };
-        let (Some(sold_lines), Some(_)) = (&sale.lines, &sale.shipments) else {
+        let Some(sold_lines) = &sale.lines else {
             return comparison;
         };
+        if sale.lacks(Unreported::Lines) {
+            return comparison;
+        }
 
         let matched = sale.match_lines(ledger.order(), product_codes);
         for line in matched.iter().filter(|line| !line.is_service()) {
@@ -103,8 +105,8 @@ impl<'a> GoodsComparison<'a> {
             .map(|sold| ErpGoods::of(sold, Some(ordered)))
             .unwrap_or_default();
 
-        // In an ERP that reports its delivery orders, a line that staff have deleted is on none.
-        let is_deleted = sold.is_none() && self.sale.dispatch.is_some();
+        // In an ERP that accounts for all goods, nothing is open of a line that staff have deleted.
+        let is_deleted = sold.is_none() && self.has_all_movements();
         if erp.open.is_none() && (self.sale.is_finished || is_deleted) {
             erp.open = Some(Decimal::ZERO);
         }
@@ -247,7 +249,7 @@ impl<'a> GoodsComparison<'a> {
     /// all.
     fn lost_shipment_without_items(&self) -> Option<Difference> {
         let has_goods = !self.lines.is_empty();
-        let has_no_shipment = self.sale.shipments.as_ref().is_some_and(Vec::is_empty);
+        let has_no_shipment = !self.sale.has_shipped_goods();
         if !self.has_all_movements() || !has_goods || !has_no_shipment {
             return None;
         }

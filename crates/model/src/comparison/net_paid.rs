@@ -10,8 +10,9 @@ use std::collections::BTreeMap;
 
 use rust_decimal::Decimal;
 
+use super::Comparison;
 use crate::ledger::Ledger;
-use crate::sale::{MoneyOrigin, SaleMoney, payout_name};
+use crate::sale::{MoneyOrigin, SaleMoney, payout_name, reversal_name};
 
 /// The name of the payments that an operator has declared as booked by hand.
 const BOOKED_BY_HAND: &str = "booked by hand";
@@ -29,21 +30,24 @@ pub struct RecordedPayment {
     pub amount: Decimal,
 }
 
-/// A payment or a refund of an order, which the ERP should have as a booking.
+/// A payment, a refund or a reversal of an order, which the ERP should have as a booking.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Movement {
-    /// The name of the payment, or the [name of the payout](payout_name).
+    /// The name of the payment, of the [payout](payout_name), or of the [reversal](reversal_name).
     pub(super) name: String,
-    /// Above zero for a payment, and below zero for a refund.
+    /// Above zero for a payment, and below zero for a refund or a reversal.
     pub(super) amount: Decimal,
     /// Whether the ERP must have it by now. Otherwise staff book it when they get to it.
     pub(super) is_due: bool,
+    /// Whether it is a reversal that the ERP has under its name, so that it cannot be missing.
+    is_listed_reversal: bool,
 }
 
-/// Lists an order's payments and refunds, and says which of them the ERP must have by now.
+/// Lists an order's payments, refunds and reversals, and says which the ERP must have by now.
 ///
 /// That is what the service has booked, as the sale shows it or as `booked_before` remembers it by
-/// name. It is also each refund in `payouts`, if the service has booked a payment of the order.
+/// name. It is also each refund in `payouts` that the payment provider has returned, if the service
+/// has booked a payment of the order. Reversals are always left to staff.
 pub(super) fn movements(
     ledger: &Ledger,
     money: &SaleMoney,
@@ -56,11 +60,13 @@ pub(super) fn movements(
 
     for payment in payments {
         let name = payment.name.as_str();
-        let is_due = booked_before.contains(&name) || ours().any(|one| one.is_payment(name));
+        let was_booked = booked_before.contains(&name) || ours().any(|one| one.is_payment(name));
+        let is_due = was_booked || money.has_all_payments;
         movements.push(Movement {
             name: payment.name.clone(),
             amount: payment.amount,
             is_due,
+            is_listed_reversal: false,
         });
     }
     let service_books_payments = movements.iter().any(|payment| payment.is_due)
@@ -73,6 +79,7 @@ pub(super) fn movements(
             name: BOOKED_BY_HAND.to_owned(),
             amount: paid_by_hand,
             is_due: false,
+            is_listed_reversal: false,
         });
     }
 
@@ -87,17 +94,49 @@ pub(super) fn movements(
         } else {
             format!("refund {BOOKED_BY_HAND}")
         };
-        let is_ours_to_pay = refund.id.as_ref().is_some_and(|id| payouts.contains(id));
+        let is_listed = refund.id.as_ref().is_some_and(|id| payouts.contains(id));
+        let is_ours_to_pay = is_listed && refund.returned_via().is_by_provider();
         let was_booked =
             booked_before.contains(&name.as_str()) || ours().any(|one| one.is_payout_of(refund));
         movements.push(Movement {
             name,
             amount: -refund.moved(),
             is_due: was_booked || (is_ours_to_pay && service_books_payments),
+            is_listed_reversal: false,
+        });
+    }
+
+    for entry in ledger.reversals() {
+        let name = reversal_name(&entry.reversal);
+        let named = MoneyOrigin::Staff {
+            label: Some(name.clone()),
+        };
+        movements.push(Movement {
+            name,
+            amount: -entry.reversal.amount,
+            is_due: false,
+            is_listed_reversal: money.posted().any(|booking| booking.origin == named),
         });
     }
 
     movements
+}
+
+/// The most that an order's money can differ by because staff have yet to book its refunds and
+/// reversals. `comparison` says which refunds are the service's to book instead.
+#[must_use]
+pub fn outgoing_left_to_staff(ledger: &Ledger, comparison: &Comparison) -> Decimal {
+    let mut left_to_staff = ledger.balance().reversed;
+
+    for refund in ledger.refunds() {
+        let name = payout_name(refund);
+        let is_ours_to_book = comparison.payments.iter().any(|one| one.name == name);
+        if !is_ours_to_book {
+            left_to_staff += refund.moved();
+        }
+    }
+
+    left_to_staff
 }
 
 /// The movements that staff have not booked yet, if leaving them out gives the ERP's net paid. The
@@ -118,6 +157,10 @@ pub(super) fn not_booked_yet(
         return Some(Vec::new());
     }
     let mut left_to_staff: Vec<&Movement> = movements.iter().filter(|one| !one.is_due).collect();
+
+    // A payment of 70 is booked twice, and its chargeback once. The sum is then that of a chargeback
+    // which is not booked yet, and only the chargeback's name shows that it is.
+    left_to_staff.retain(|movement| !movement.is_listed_reversal);
 
     // Staff book a payment of 100, and later its chargeback. The sum is then that of a payment
     // which is not booked yet. But if the ERP has received all that was paid, no payment is missing.

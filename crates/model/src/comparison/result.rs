@@ -16,6 +16,8 @@ token_enum! {
         ActiveSale = "active_sale",
         /// The sale is cancelled, and the customer has goods.
         CancelledSale = "cancelled_sale",
+        /// The sale is cancelled and the order is not, because the ERP does not list its shipments.
+        UnprovenCancellation = "unproven_cancellation",
         /// The order may not ship, and the ERP ships it.
         NotStopped = "not_stopped",
         /// The order may ship, and the ERP holds it back.
@@ -42,6 +44,25 @@ token_enum! {
         LostShipment = "lost_shipment",
         /// An invoice that was posted is gone. The difference has its number and its total.
         LostInvoice = "lost_invoice",
+        /// The documents have another tax than the order. The difference's name is the rate.
+        Tax = "tax",
+        /// A refund states another tax than its lines imply, and the documents do not follow it yet.
+        /// The difference names the refund, and has the stated and the implied tax.
+        RefundTax = "refund_tax",
+    }
+}
+
+token_enum! {
+    /// One of the four figures that a comparison can cover.
+    pub enum Figure {
+        /// The total less credits.
+        NetSale = "net_sale",
+        /// The tax, for each rate.
+        Tax = "tax",
+        /// The payments less the money that has gone back.
+        NetPaid = "net_paid",
+        /// The quantities of each line.
+        Goods = "goods",
     }
 }
 
@@ -52,6 +73,14 @@ crate::body! {
         shop_net_sale: Option<SignedDecimal<15, 6>>,
         /// The ERP's invoices less its credit notes, with the invoices that it is still going to make.
         erp_net_sale: Option<SignedDecimal<15, 6>>,
+        /// The order's tax less that of its credits. Absent if the order has no tax data, or the
+        /// ERP reports no documents.
+        shop_tax: Option<SignedDecimal<15, 6>>,
+        /// The tax of the ERP's invoices less that of its credit notes. Absent unless it is
+        /// compared, which waits until nothing is left to invoice.
+        erp_tax: Option<SignedDecimal<15, 6>>,
+        /// The same tax for each rate, highest rate first.
+        taxes: List<ComparedTax, 0, MAX_LINES>,
         /// The order's payments less the money that has gone back to the customer. Absent if the
         /// ERP's money could not be read.
         shop_net_paid: Option<SignedDecimal<15, 6>>,
@@ -66,8 +95,8 @@ crate::body! {
         /// is compared, so one of these may have another amount in the ERP without being a
         /// difference.
         payments: List<ComparedPayment, 0, MAX_LINES>,
-        /// The payments and refunds that are left to staff, and that the ERP does not have yet.
-        /// They are no difference.
+        /// The payments, refunds and reversals that are left to staff, and that the ERP does not
+        /// have yet. They are no difference.
         not_booked_yet: List<NotBookedYet, 0, MAX_LINES>,
         /// The bookings that name no sale, and are counted in `erpNetPaid`.
         unassigned: List<AttributedMoney, 0, MAX_LINES>,
@@ -75,6 +104,16 @@ crate::body! {
         lost_invoices: List<Document, 0, MAX_LINES>,
         /// Where the two differ.
         differences: List<Difference, 0, MAX_LINES>,
+    }
+
+    /// The tax of one rate.
+    pub struct ComparedTax {
+        /// The rate in percent.
+        rate: SignedDecimal<15, 6>,
+        /// What the order has.
+        shop: SignedDecimal<15, 6>,
+        /// What the ERP's documents have. Absent unless the tax is compared.
+        erp: Option<SignedDecimal<15, 6>>,
     }
 
     /// The goods of one line, in the unit of the order.
@@ -107,11 +146,12 @@ crate::body! {
         same_customer: bool,
     }
 
-    /// A payment or a refund that staff have yet to book in the ERP.
+    /// A payment, a refund or a reversal that staff have yet to book in the ERP.
     pub struct NotBookedYet {
-        /// A payment's reference, or else its id. For a refund, `refund` and its id.
+        /// A payment's reference, or else its id. For a refund, `refund` and its id. For a
+        /// reversal, `reversal` and its reference.
         name: Text<1, 255>,
-        /// Above zero for a payment, and below zero for a refund.
+        /// Above zero for a payment, and below zero for a refund or a reversal.
         amount: SignedDecimal<15, 6>,
     }
 
@@ -130,7 +170,8 @@ crate::body! {
     pub struct Difference {
         /// In what they differ.
         kind: DifferenceKind,
-        /// The name of the line, the payment, the shipment or the invoice.
+        /// The name of the line, the payment, the shipment, the invoice or the refund, or the rate
+        /// of the tax.
         name: Option<Text<0, 1000>>,
         /// The order's quantity or amount. Absent for a difference in status.
         shop: Option<SignedDecimal<15, 6>>,
@@ -146,6 +187,9 @@ impl Comparison {
         Comparison {
             shop_net_sale: ledger.balance().net_sale(),
             erp_net_sale: None,
+            shop_tax: None,
+            erp_tax: None,
+            taxes: Vec::new(),
             shop_net_paid: None,
             erp_net_paid: None,
             books: None,
@@ -166,6 +210,17 @@ impl Comparison {
             shop: None,
             erp: None,
         });
+    }
+
+    /// Whether both sides had this figure, so that the verdict covers it.
+    #[must_use]
+    pub fn covers(&self, figure: Figure) -> bool {
+        match figure {
+            Figure::NetSale => self.shop_net_sale.is_some() && self.erp_net_sale.is_some(),
+            Figure::Tax => self.erp_tax.is_some(),
+            Figure::NetPaid => self.erp_net_paid.is_some(),
+            Figure::Goods => !self.lines.is_empty(),
+        }
     }
 
     /// Whether there is a difference of this kind.

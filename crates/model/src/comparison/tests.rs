@@ -199,6 +199,26 @@ fn what_the_service_books_must_be_there_in_sum() {
 }
 
 #[test]
+fn a_reversal_and_a_refund_by_bank_are_left_to_staff() {
+    #[rustfmt::skip]
+    check(Case::with_payouts, &[
+        ("pay 100, reverse 70, accept", "payment 100", "not yet -70"),
+        ("pay 100, reverse 70, accept", "payment 100, staff -70", ""),
+        ("pay 100, reverse 70, accept", "payment 100, staff -70 dispute=70", ""),
+        ("pay 100, reverse 70, accept", "payment 100, staff 70, staff -70 dispute=70", "net_paid 70"),
+        ("pay 100, reverse 70, accept", "payment 100, unassigned -70", ""),
+        ("pay 100, reverse 70, accept", "payment 100, staff -85", "net_paid -15"),
+        ("pay 100, reverse 100, accept", "payment 100 cancelled", ""),
+        ("pay 100, reverse 70, pay 70", "payment 100, payment 70", "not yet -70"),
+        ("pay 100, refund 30, via 30 bank", "total 70, payment 100", "not yet -30"),
+        ("pay 100, refund 30, via 30 unknown", "total 70, payment 100", "not yet -30"),
+        ("pay 100, refund 30, via 30 dashboard", "total 70, payment 100", "net_paid 30"),
+        ("pay 100, refund 30, via 30 none", "total 70, payment 100", ""),
+        ("pay 100, refund 30, via 30 none", "total 70, payment 100, payout 30", "net_paid -30"),
+    ]);
+}
+
+#[test]
 fn a_payment_that_staff_have_booked_explains_no_gap() {
     #[rustfmt::skip]
     check(Case::new, &[

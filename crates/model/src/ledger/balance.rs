@@ -14,12 +14,16 @@ pub struct Balance {
     pub total: Option<Decimal>,
     /// The sum of the payments.
     pub paid: Decimal,
+    /// The sum of the reversals, such as chargebacks. They never lower `paid`.
+    pub reversed: Decimal,
     /// The sum of the refunds.
     pub refunded: Decimal,
     /// The part of `refunded` that returned an overpayment.
     pub repaid: Decimal,
     /// The part of `refunded` that moved no money, because the customer had not paid it.
     pub waived: Decimal,
+    /// The part of `refunded` that the customer had paid, and that has not gone back.
+    pub unreturned: Decimal,
     /// Whether the order is cancelled. A cancellation changes no other field, so that the order can
     /// be reopened.
     pub is_cancelled: bool,
@@ -43,11 +47,49 @@ impl Balance {
         Some(self.total? - self.credited())
     }
 
-    /// The money that the customer has paid and not got back.
+    /// The money that the customer has paid and not got back. It is below zero if the customer has
+    /// both received a refund and charged the whole payment back.
     #[must_use]
     pub fn net_paid(&self) -> Decimal {
-        let returned_to_customer = self.refunded - self.waived;
-        self.paid - returned_to_customer
+        let returned_to_customer = self.refunded - self.waived - self.unreturned;
+        self.paid - self.reversed - returned_to_customer
+    }
+
+    /// The unreturned refunds, as far as the customer has not taken that money by a reversal.
+    ///
+    /// A customer pays 100, and is granted a refund of 30 that nobody pays out. Those 30 are still
+    /// to return, even if an edit raises the order. After a chargeback of 30, they no longer are.
+    #[must_use]
+    pub fn still_to_return(&self) -> Decimal {
+        let mut taken_back = self.unreturned.min(self.reversed);
+
+        // A reversal that a further payment has made good has taken nothing.
+        if let Some(net_sale) = self.net_sale() {
+            let missing = net_sale + self.unreturned - self.net_paid();
+            taken_back = taken_back.min(missing.max(Decimal::ZERO));
+        }
+
+        self.unreturned - taken_back
+    }
+
+    /// The money that pays for the sale: net paid, less what is still to return.
+    #[must_use]
+    pub fn paid_for_sale(&self) -> Decimal {
+        self.net_paid() - self.still_to_return()
+    }
+
+    /// What the customer has yet to pay. A cancellation does not lower this amount.
+    ///
+    /// Without a total that is unknown, unless all payments are reversed and so are owed again.
+    #[must_use]
+    pub fn unpaid(&self) -> Option<Decimal> {
+        let active = self.ignoring_cancellation();
+        let Some(net_sale) = active.net_sale() else {
+            let is_all_reversed = !self.reversed.is_zero() && self.reversed == self.paid;
+            return is_all_reversed.then_some(self.reversed);
+        };
+
+        Some((net_sale - active.paid_for_sale()).max(Decimal::ZERO))
     }
 
     /// What the business owes the customer. A negative amount is what the customer owes. `None` if
@@ -72,26 +114,30 @@ impl Balance {
     }
 
     /// Whether there is a payment, and nothing is left to pay. If the order has no total, any
-    /// payment is enough.
+    /// payment is enough that is not fully reversed.
     #[must_use]
     pub fn is_paid(&self) -> bool {
         let has_payment = self.paid > Decimal::ZERO;
-        has_payment && self.payable().is_none_or(|unpaid| unpaid.is_zero())
+        has_payment && self.unpaid().is_none_or(|unpaid| unpaid.is_zero())
     }
 
-    /// What is left to pay, and so the highest payment that can be added. `None` if the order has
-    /// no total, which means no limit.
+    /// The highest payment that can be added. `None` if the order has no total, which means no
+    /// limit.
+    ///
+    /// That is what is [unpaid](Balance::unpaid), with one exception. A payment of 100 is charged
+    /// back while a refund of 30 is unreturned. Only 70 are unpaid, but a won dispute brings 100.
     ///
     /// A cancellation does not lower this amount, because a payment may already be on its way.
     #[must_use]
     pub fn payable(&self) -> Option<Decimal> {
         let net_sale = self.ignoring_cancellation().net_sale()?;
-        let unpaid = net_sale - self.net_paid();
+        let unpaid = net_sale + self.unreturned - self.net_paid();
 
         Some(unpaid.max(Decimal::ZERO))
     }
 
-    /// The highest refund that can be added: the net sale or net paid, whichever is higher.
+    /// The highest refund that can be added: the net sale or what is paid for it, whichever is
+    /// higher.
     ///
     /// An unpaid order of 100 can be refunded by 100. So can an order that was paid with 100 and
     /// then reduced to 70. A cancellation does not lower this amount.
@@ -99,7 +145,7 @@ impl Balance {
     pub fn refundable(&self) -> Decimal {
         let net_sale = self.ignoring_cancellation().net_sale().unwrap_or_default();
 
-        net_sale.max(self.net_paid()).max(Decimal::ZERO)
+        net_sale.max(self.paid_for_sale()).max(Decimal::ZERO)
     }
 
     /// The balance after a further refund of `amount`.
@@ -109,7 +155,7 @@ impl Balance {
     /// repays 30. With 25 paid for a total of 70, the same refund repays nothing, and waives 15.
     #[must_use]
     pub fn with_refund(&self, amount: Decimal) -> Balance {
-        let available = self.net_paid().max(Decimal::ZERO);
+        let available = self.paid_for_sale().max(Decimal::ZERO);
         let moved_money = amount.min(available);
         let repayment = moved_money.min(self.overpaid());
 
@@ -122,7 +168,7 @@ impl Balance {
     }
 
     /// What the customer has paid beyond the net sale, and not got back yet. Zero if the order has
-    /// no total. A cancellation does not make an order overpaid.
+    /// no total. Neither a cancellation nor an unreturned refund makes an order overpaid.
     pub(super) fn overpaid(&self) -> Decimal {
         // The net sale is negative if an edit reduces an order below its credits. Without a
         // payment, that is no overpayment.
@@ -130,8 +176,12 @@ impl Balance {
             return Decimal::ZERO;
         }
 
-        let owed = self.ignoring_cancellation().owed().unwrap_or_default();
-        owed.max(Decimal::ZERO)
+        let active = self.ignoring_cancellation();
+        let Some(net_sale) = active.net_sale() else {
+            return Decimal::ZERO;
+        };
+
+        (active.paid_for_sale() - net_sale).max(Decimal::ZERO)
     }
 
     /// The same balance, as if the order were not cancelled.

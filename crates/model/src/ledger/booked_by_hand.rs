@@ -57,6 +57,8 @@ impl Ledger {
     /// edit has not reached the ledger. So 100 count as paid, and 30 wait in `paid_ahead` for the
     /// edit. Otherwise the ledger would ask for a refund of 30.
     fn add_payment_booked_by_hand(&mut self, amount: Decimal, paid_at: Option<Timestamp>) {
+        self.paid_by_hand_at = paid_at;
+
         // A shop reports one payment for an order. If the ledger has a payment, it is the same one.
         if self.paid.is_zero() {
             self.unwaive_refunds_made_after(paid_at, amount);
@@ -75,6 +77,23 @@ impl Ledger {
             self.awaits_payment = false;
         }
         self.paid_ahead = (amount - self.paid).max(Decimal::ZERO);
+    }
+
+    /// What counts as waived, although it was refunded after the payment that was booked by hand.
+    ///
+    /// Version 0.3.0 left a refund waived if it was recorded while that payment waited in an issue.
+    /// Such an order keeps its balance, and seems overpaid. But the customer has got that money.
+    #[must_use]
+    pub fn waived_after_payment(&self) -> Decimal {
+        let Some(paid_at) = self.paid_by_hand_at else {
+            return Decimal::ZERO;
+        };
+
+        self.refunds
+            .iter()
+            .filter(|entry| entry.refund.refunded_at.is_some_and(|at| at > paid_at))
+            .map(|entry| entry.split.waived)
+            .sum()
     }
 
     /// Adds a refund that was booked by hand before the payment. Such a refund moved no money, so
@@ -96,7 +115,9 @@ impl Ledger {
             external_refund_id: None,
             reason: None,
             items: Vec::new(),
+            taxes: Vec::new(),
             refunded_at: None,
+            returned_via: None,
         }
     }
 }

@@ -2,10 +2,12 @@
 
 use rust_decimal::Decimal;
 
-use super::{Fulfilment, Ledger, OrderState, Returns, Split, StateEvent};
+use super::{
+    Fulfilment, Ledger, OrderState, RefundedGoods, Returns, ReversedPayment, Split, StateEvent,
+};
 use crate::order::Order;
-use crate::payment::Payment;
-use crate::refund::Refund;
+use crate::payment::{Payment, Reversal};
+use crate::refund::{Refund, ReturnedVia};
 use crate::shipment::{Shipment, ShippedLine};
 use crate::time::Timestamp;
 
@@ -20,12 +22,25 @@ pub enum LedgerEvent {
     Amended(Box<Order>),
     /// The customer makes the payment with this id.
     Paid(String, Payment),
+    /// This payment is taken back, in full or in part.
+    PaymentReversed(ReversedPayment, Reversal),
     /// An operator allows an underpaid order to ship without the amount that is unpaid now.
     UnderpaymentAccepted,
     /// The customer gets the refund with this id.
     Refunded(String, Refund),
+    /// Somebody says how the money of the refund with this id went back.
+    RefundReturned(String, ReturnedVia),
     /// The shop has deleted the refund with this id.
     RefundDeleted(String),
+    /// An operator says which pieces of a partly shipped line a refund is for.
+    RefundAssigned {
+        /// The service's id of the refund.
+        refund_id: String,
+        /// The `lineId` of the line.
+        line_id: String,
+        /// The answer.
+        goods: RefundedGoods,
+    },
     /// The shop puts the order on hold (`true`), or ends the hold (`false`).
     Held(bool),
     /// A shipment leaves the warehouse. The caller has filled in its `items`.
@@ -47,8 +62,14 @@ pub enum LedgerRejection {
     Overpayment(Decimal),
     /// The refund is too high, because only this much can still be refunded.
     RefundTooHigh(Decimal),
+    /// The reversal is too high, because only this much of its payment is left.
+    ReversalTooHigh(Decimal),
+    /// The order already has a reversal with that reference.
+    DuplicateReversal,
     /// The order has no refund with that id.
     UnknownRefund,
+    /// The refund leaves no doubt which pieces of that line it is for.
+    NothingToAssign,
     /// Goods have left, so the order cannot be replaced.
     AlreadyShipped,
 }
@@ -63,9 +84,18 @@ impl Ledger {
             LedgerEvent::Replaced(order) => next.replace(order)?,
             LedgerEvent::Amended(order) => next.amend(order)?,
             LedgerEvent::Paid(_, payment) => next.add_payment(payment)?,
-            LedgerEvent::UnderpaymentAccepted => next.accepted_unpaid = self.balance().payable(),
+            LedgerEvent::PaymentReversed(payment, reversal) => {
+                next.add_reversal(payment, reversal)?;
+            }
+            LedgerEvent::UnderpaymentAccepted => next.accepted_unpaid = self.balance().unpaid(),
             LedgerEvent::Refunded(id, refund) => next.add_refund(id, refund)?,
+            LedgerEvent::RefundReturned(id, via) => next.set_returned_via(id, *via)?,
             LedgerEvent::RefundDeleted(id) => next.delete_refund(id)?,
+            LedgerEvent::RefundAssigned {
+                refund_id,
+                line_id,
+                goods,
+            } => next.assign_refund(refund_id, line_id, *goods)?,
             LedgerEvent::Held(on_hold) => next.on_hold = *on_hold,
             LedgerEvent::Shipped(shipment) => next.add_shipment(shipment),
             LedgerEvent::Fulfilled => next.fulfil()?,
@@ -74,7 +104,10 @@ impl Ledger {
 
         let can_change_open_goods = matches!(
             event,
-            LedgerEvent::Amended(_) | LedgerEvent::Refunded(..) | LedgerEvent::RefundDeleted(_)
+            LedgerEvent::Amended(_)
+                | LedgerEvent::Refunded(..)
+                | LedgerEvent::RefundDeleted(_)
+                | LedgerEvent::RefundAssigned { .. }
         );
         if can_change_open_goods {
             next.update_fulfilment(self);
@@ -108,9 +141,10 @@ impl Ledger {
         Ok(())
     }
 
-    /// Gives the order new content after its export.
+    /// Gives the order new content after its export, or while that export is under way.
     fn amend(&mut self, order: &Order) -> Result<(), LedgerRejection> {
-        if !self.state.is_in_erp() {
+        let can_be_amended = self.state.is_in_erp() || self.state == OrderState::Accepted;
+        if !can_be_amended {
             return Err(LedgerRejection::WrongState(self.state));
         }
         self.check_currency(&order.currency)?;
@@ -160,6 +194,13 @@ impl Ledger {
 
         if may_total_be_outdated && !self.balance().is_paid() {
             self.was_paid_in_full = true;
+        }
+
+        // The customer paid the whole 100, and the order was raised to 130 before that payment was
+        // recorded. The result must be the same as if the payment had come first.
+        if payment.in_full == Some(true) && !self.balance().is_paid() {
+            self.was_paid_in_full = true;
+            self.awaits_payment = false;
         }
         Ok(())
     }
@@ -235,8 +276,32 @@ impl Ledger {
             let leaves_pieces = item.qty < goods.due();
             if is_partly_shipped && exceeds_returned_pieces && leaves_pieces {
                 split.assumed_unshipped.push(item.line_id.clone());
+                split.is_asked = true;
             }
         }
+    }
+
+    /// Records how the money of a refund went back. What the refund credits stays as it is.
+    ///
+    /// A refund of 50 is not returned, and the customer charges 10 back. Staff then return the other
+    /// 40. The refund has moved only those, so its 10 count as waived.
+    fn set_returned_via(&mut self, id: &str, via: ReturnedVia) -> Result<(), LedgerRejection> {
+        let still_to_return = self.balance().still_to_return();
+        let entry = self
+            .refunds
+            .iter_mut()
+            .find(|entry| entry.id.as_deref() == Some(id))
+            .ok_or(LedgerRejection::UnknownRefund)?;
+
+        let taken_by_reversal = entry.unreturned() - still_to_return;
+        let is_returned_now = !matches!(via, ReturnedVia::NotAtAll | ReturnedVia::Unknown);
+        let is_partly_taken = taken_by_reversal > Decimal::ZERO && !still_to_return.is_zero();
+        if is_returned_now && is_partly_taken {
+            entry.split.waived += taken_by_reversal;
+        }
+
+        entry.refund.returned_via = Some(via);
+        Ok(())
     }
 
     /// Removes the refund with this id. The other refunds keep their splits.

@@ -42,6 +42,17 @@ impl Goods {
         (self.ordered - self.shipped).max(Decimal::ZERO)
     }
 
+    /// What is to leave the warehouse in total, including what has already left.
+    ///
+    /// A customer orders three mugs. If one is refunded before it ships, two are to leave. If the
+    /// refund is for a mug that has come back, all three are.
+    #[must_use]
+    pub fn to_ship_in_total(&self) -> Decimal {
+        let credited_without_return = (self.credited - self.credited_returns).max(Decimal::ZERO);
+
+        (self.ordered - credited_without_return).max(Decimal::ZERO)
+    }
+
     /// What is still to be shipped.
     ///
     /// A customer orders three mugs and receives two. If one mug is then refunded, the refund is
@@ -50,8 +61,7 @@ impl Goods {
     /// still open.
     #[must_use]
     pub fn open(&self) -> Decimal {
-        let credited_without_return = (self.credited - self.credited_returns).max(Decimal::ZERO);
-        let unshipped_and_wanted = (self.unshipped() - credited_without_return).max(Decimal::ZERO);
+        let unshipped_and_wanted = (self.to_ship_in_total() - self.shipped).max(Decimal::ZERO);
 
         // The customer never gets more than is due, for example after a returned piece that was
         // refunded has been sent again.
@@ -156,6 +166,13 @@ impl Ledger {
         }
     }
 
+    /// Whether a refund has credited goods that had not left the warehouse.
+    #[must_use]
+    pub fn has_refunded_unshipped_goods(&self) -> bool {
+        self.goods()
+            .any(|(_, goods)| goods.open() < goods.unshipped())
+    }
+
     /// Whether every product is shipped or credited.
     #[must_use]
     pub fn has_nothing_open(&self) -> bool {
@@ -222,7 +239,7 @@ impl Ledger {
 }
 
 /// The quantity that the items of a shipment or a return have of one line.
-fn qty_of_line(items: &[ShippedLine], line_id: &str) -> Decimal {
+pub(super) fn qty_of_line(items: &[ShippedLine], line_id: &str) -> Decimal {
     items
         .iter()
         .filter(|item| item.line_id == line_id)

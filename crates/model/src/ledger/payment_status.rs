@@ -17,7 +17,7 @@ token_enum! {
         PartlyPaid = "partly_paid",
         /// Payments cover the order.
         Paid = "paid",
-        /// The order was paid in full, and then raised.
+        /// The order was paid in full and then raised, or a payment was reversed.
         PaymentDue = "payment_due",
         /// The customer has to get money back.
         RefundDue = "refund_due",
@@ -45,7 +45,7 @@ impl Ledger {
     /// other status.
     #[must_use]
     pub fn payment_status(&self) -> PaymentStatus {
-        if self.refund_due().is_some() {
+        if !self.due_to_customer().is_zero() {
             return PaymentStatus::RefundDue;
         }
         if self.payment_due().is_some() {
@@ -53,6 +53,16 @@ impl Ledger {
         }
 
         let balance = self.balance();
+
+        // Nothing is due for this reversal, because the order is cancelled or may ship unpaid.
+        let lacks_reversed_money = !balance.reversed.is_zero() && !balance.is_paid();
+        if lacks_reversed_money && balance.net_paid() > Decimal::ZERO {
+            return PaymentStatus::PartlyPaid;
+        }
+        if lacks_reversed_money {
+            return PaymentStatus::Unpaid;
+        }
+
         let has_payment = !balance.paid.is_zero();
         let is_all_money_returned = has_payment && balance.net_paid().is_zero();
         if balance.is_fully_refunded() || is_all_money_returned {
@@ -76,7 +86,8 @@ impl Ledger {
         }
     }
 
-    /// What the customer has to get back, or `None` if that is nothing or only rounding.
+    /// What the shop has yet to refund, or `None` if that is nothing or only rounding. Refunds that
+    /// are granted and [still to return](super::Balance::still_to_return) are not included.
     ///
     /// An order is paid with 100. If it is reduced to 70, then 30 are due. If it is cancelled, all
     /// 100 are due.
@@ -85,7 +96,8 @@ impl Ledger {
         let balance = self.balance();
 
         // The customer never gets more back than was paid, even if the net sale is negative.
-        let due = balance.owed()?.min(balance.net_paid());
+        let paid = balance.paid_for_sale();
+        let due = (paid - balance.net_sale()?).min(paid);
         if due <= self.tolerance_of_debt() {
             return None;
         }
@@ -93,17 +105,27 @@ impl Ledger {
         Some(due)
     }
 
-    /// What the customer owes for an order that was paid in full, and then raised.
+    /// All that the customer has to get back, whether or not a refund has granted it yet.
+    fn due_to_customer(&self) -> Decimal {
+        self.refund_due().unwrap_or_default() + self.balance().still_to_return()
+    }
+
+    /// What the customer owes after a reversal, or for an order that was paid in full and then
+    /// raised.
     ///
     /// An order is paid with 100 and raised to 130, so 30 are due. If an operator accepts that, the
     /// result is `None`. If the order is then raised to 140, the whole 40 are due.
     #[must_use]
     pub fn payment_due(&self) -> Option<Decimal> {
-        if !self.was_paid_in_full {
+        if !self.was_paid_in_full && self.reversals.is_empty() {
             return None;
         }
 
-        let unpaid = -self.balance().owed()?;
+        let balance = self.balance();
+        let unpaid = match balance.net_sale() {
+            Some(net_sale) => net_sale - balance.paid_for_sale(),
+            None => balance.unpaid()?,
+        };
         let may_stay_unpaid = self.accepted_unpaid.unwrap_or(self.tolerance_of_debt());
         if unpaid <= may_stay_unpaid {
             return None;
@@ -116,8 +138,9 @@ impl Ledger {
     /// the difference is only rounding, or if the order has no total.
     #[must_use]
     pub fn debt(&self) -> Decimal {
-        if let Some(refund_due) = self.refund_due() {
-            return refund_due;
+        let due_to_customer = self.due_to_customer();
+        if !due_to_customer.is_zero() {
+            return due_to_customer;
         }
 
         // The customer is not in debt for an order of which nothing is paid and nothing has

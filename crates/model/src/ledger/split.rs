@@ -14,7 +14,7 @@ use rust_decimal::Decimal;
 use super::Ledger;
 use crate::body::{List, Text, UnsignedDecimal};
 use crate::order::{MAX_LINES, Order, OrderLine};
-use crate::refund::{Refund, RefundedLine};
+use crate::refund::{Refund, RefundedLine, ReturnedVia};
 use crate::shipment::ShippedLine;
 use crate::tolerance;
 
@@ -36,6 +36,8 @@ crate::body! {
         /// The `lineId`s for which the service assigned the refund to an unshipped piece, although
         /// the shop could have meant a shipped one.
         assumed_unshipped: List<Text<1, 64>, 0, MAX_LINES>,
+        /// Whether an operator is asked about those lines. Version 0.3.0 did not ask.
+        is_asked: bool = false,
     }
 }
 
@@ -58,10 +60,34 @@ impl RefundEntry {
         self.refund.amount - self.split.repaid
     }
 
-    /// The money that has gone back to the customer: the refund less its waived part.
+    /// The money that has gone back to the customer: the refund less its waived part. Zero if the
+    /// refund is [unreturned](RefundEntry::unreturned).
     #[must_use]
     pub fn moved(&self) -> Decimal {
+        self.refund.amount - self.split.waived - self.unreturned()
+    }
+
+    /// The money that this refund grants the customer, if it has not gone back. Otherwise zero.
+    #[must_use]
+    pub fn unreturned(&self) -> Decimal {
+        if self.returned_via() != ReturnedVia::NotAtAll {
+            return Decimal::ZERO;
+        }
+
         self.refund.amount - self.split.waived
+    }
+
+    /// How the money went back. A refund that does not say went through the gateway.
+    #[must_use]
+    pub fn returned_via(&self) -> ReturnedVia {
+        self.refund.returned_via.unwrap_or(ReturnedVia::Gateway)
+    }
+
+    /// What an operator calls the refund: the shop's id of it, or else ours.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        let shops_id = self.refund.external_refund_id.as_deref();
+        shops_id.or(self.id.as_deref()).unwrap_or_default()
     }
 
     /// Tells a credit that an edit has changed from the earlier credits of the same refund. It is
@@ -169,6 +195,21 @@ impl RefundEntry {
         }
 
         whole_pieces(amount / value, item.qty)
+    }
+
+    /// Credits `qty` pieces of a line as a mere amount, so that they no longer decide what ships.
+    pub(super) fn credit_as_amount(&mut self, line_id: &str, qty: Decimal, order: &Order) {
+        let pieces = self.remove_pieces(line_id, qty, order);
+        if pieces.value.is_zero() {
+            return;
+        }
+
+        // The amount stays on its line, so that the credit note keeps that line's tax.
+        self.split.items.push(RefundedLine {
+            line_id: line_id.to_owned(),
+            qty: Decimal::ZERO,
+            amount: Some(pieces.value),
+        });
     }
 
     /// Removes up to `max_qty` pieces of a line from the refund's credited lines, and returns what
@@ -280,18 +321,35 @@ impl Ledger {
             .sum();
         let repayment = possible_repayment.min(refund.amount - must_stay_credit);
 
+        let beyond_paid = after.waived - before.waived;
+        let waived = (beyond_paid - self.possibly_counted_twice()).max(Decimal::ZERO);
+
         // The refund starts as a pure credit, and then gives the repayment up.
         let split = Split {
             repaid: Decimal::ZERO,
-            waived: after.waived - before.waived,
+            waived,
             items,
             returns: Vec::new(),
             assumed_unshipped: Vec::new(),
+            is_asked: false,
         };
         let mut entry = RefundEntry { id, refund, split };
         entry.turn_credit_into_repayment(repayment, &self.order);
 
         entry
+    }
+
+    /// The money that may still be there, although the balance has it as gone.
+    ///
+    /// A customer pays 100 and charges 30 back, which staff note in the shop as a manual refund.
+    /// Until an operator says that both are the same money, only 40 seem to be left. A further
+    /// refund of 70 moves 70 all the same, so nothing of it is waived.
+    fn possibly_counted_twice(&self) -> Decimal {
+        let refunds = self.refunds.iter();
+        let unknown = refunds.filter(|entry| entry.returned_via() == ReturnedVia::Unknown);
+        let moved: Decimal = unknown.map(RefundEntry::moved).sum();
+
+        moved.min(self.balance().reversed)
     }
 
     /// Whether an edit after the payment has removed this line from the order.

@@ -17,6 +17,8 @@ token_enum! {
         AwaitingPayment = "awaiting_payment",
         /// The order was paid in full, and then raised.
         Underpaid = "underpaid",
+        /// A payment was reversed, and the order is not paid in full.
+        PaymentReversed = "payment_reversed",
         /// The shop has put the order on hold after its payment.
         OnHold = "on_hold",
     }
@@ -42,7 +44,10 @@ impl Ledger {
             return Some(Stop::AwaitingPayment);
         }
         if self.payment_due().is_some() {
-            return Some(Stop::Underpaid);
+            if self.reversals.is_empty() {
+                return Some(Stop::Underpaid);
+            }
+            return Some(Stop::PaymentReversed);
         }
         if self.on_hold {
             return Some(Stop::OnHold);

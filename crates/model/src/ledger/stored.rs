@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use rust_decimal::Decimal;
 
-use super::{Fulfilment, Ledger, OrderState, RefundEntry, Returns};
+use super::{Fulfilment, Ledger, OrderState, RefundEntry, Returns, ReversalEntry};
 use crate::order::Order;
 use crate::shipment::Shipment;
 
@@ -17,6 +17,8 @@ pub struct StoredLedger {
     pub state: OrderState,
     /// See [`Ledger::paid`].
     pub paid: Decimal,
+    /// See [`Ledger::reversals`].
+    pub reversals: Vec<ReversalEntry>,
     /// See [`Ledger::refunds`].
     pub refunds: Vec<RefundEntry>,
     /// See [`Ledger::lowered_lines`].
@@ -46,6 +48,7 @@ impl StoredLedger {
             order,
             state: OrderState::Accepted,
             paid: Decimal::ZERO,
+            reversals: Vec::new(),
             refunds: Vec::new(),
             lowered_lines: BTreeSet::new(),
             shipments: Vec::new(),
@@ -70,6 +73,8 @@ impl Ledger {
             state: stored.state,
             paid: stored.paid,
             paid_ahead: Decimal::ZERO,
+            paid_by_hand_at: None,
+            reversals: stored.reversals,
             refunds: stored.refunds,
             lowered_lines: stored.lowered_lines,
             shipments: stored.shipments,
@@ -90,6 +95,7 @@ impl Ledger {
             order: self.order,
             state: self.state,
             paid: self.paid,
+            reversals: self.reversals,
             refunds: self.refunds,
             lowered_lines: self.lowered_lines,
             shipments: self.shipments,

@@ -47,7 +47,7 @@ fn with_mugs_at(price: Decimal) -> Order {
 }
 
 /// Plays steps such as `pay 100, refund 10 mug 1` on an exported order of 8 mugs and a book, which
-/// costs 100. A refund's id is its amount.
+/// costs 100. A refund's id is its amount, and so is the reference of a reversal of a payment of 100.
 pub(crate) fn play(steps: &str) -> Result<Ledger, LedgerRejection> {
     let money = |amount: &str, rest: &str| {
         format!(r#"{{"orderId":"o","currency":"EUR","amount":"{amount}"{rest}}}"#)
@@ -88,6 +88,23 @@ pub(crate) fn play(steps: &str) -> Result<Ledger, LedgerRejection> {
         ))),
         ["return", qty] => {
             LedgerEvent::Returned(parse(&format!(r#"{{"latest":"r"{}}}"#, items("mug", qty))))
+        }
+        ["reverse", amount] => {
+            let payment = ReversedPayment {
+                id: Some(String::new()),
+                reference: None,
+                amount: Decimal::ONE_HUNDRED,
+            };
+            let reversal = format!(r#"{{"reference":"{amount}","amount":"{amount}"}}"#);
+            LedgerEvent::PaymentReversed(payment, parse(&reversal))
+        }
+        ["via", id, via] => {
+            let via = crate::refund::ReturnedVia::from_text(via).unwrap();
+            LedgerEvent::RefundReturned(id.to_owned(), via)
+        }
+        ["pay", amount, "in", "full"] => {
+            let rest = r#","method":"card","inFull":true"#;
+            LedgerEvent::Paid(String::new(), parse(&money(amount, rest)))
         }
         ["accept"] => LedgerEvent::UnderpaymentAccepted,
         ["hold"] => LedgerEvent::Held(true),

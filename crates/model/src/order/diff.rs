@@ -41,6 +41,8 @@ pub enum ChangedField {
     Hold,
     /// What a refund credits. [`OrderChange::line`] is the refund's id.
     CreditNote,
+    /// The money that has gone back for a refund. [`OrderChange::line`] is the refund's id.
+    Payout,
 }
 
 /// One change, with both values as display text.
@@ -101,6 +103,7 @@ impl fmt::Display for OrderChange {
             ChangedField::Price => &format!("the price of {line}"),
             ChangedField::Product => "a line",
             ChangedField::CreditNote => &format!("the credit note of refund {line}"),
+            ChangedField::Payout => &format!("the payout of refund {line}"),
             ChangedField::Sku => &format!("the SKU of {line}"),
             ChangedField::Options => &format!("the options of {line}"),
             ChangedField::ShippingAddress => "the shipping address",
@@ -188,8 +191,16 @@ pub fn between(old: &Order, new: &Order) -> Vec<OrderChange> {
     changes
 }
 
+/// A line is recognised by its id, or else by its name, or else by its SKU.
 fn is_same_line(one: &OrderLine, other: &OrderLine) -> bool {
-    one.line_id == other.line_id && (one.line_id.is_some() || one.name == other.name)
+    if one.line_id.is_some() || other.line_id.is_some() {
+        return one.line_id == other.line_id;
+    }
+    if one.name.is_some() || other.name.is_some() {
+        return one.name == other.name;
+    }
+
+    one.sku == other.sku
 }
 
 fn line_changes(old: &OrderLine, new: &OrderLine) -> Vec<OrderChange> {
@@ -340,4 +351,24 @@ fn joined<'a>(parts: impl IntoIterator<Item = &'a Option<String>>) -> String {
         .filter_map(Option::as_deref)
         .collect::<Vec<_>>()
         .join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::body::Body;
+
+    #[test]
+    fn lines_without_id_and_name_are_told_apart_by_their_sku() {
+        let order = |books: u32| {
+            let items = format!(r#"[{{"sku":"MUG","qty":"1"}},{{"sku":"BOOK","qty":"{books}"}}]"#);
+            let text = format!(r#"{{"customerId":"c","currency":"EUR","items":{items}}}"#);
+            Order::read(&crate::json::parse(text.as_bytes()).unwrap()).unwrap()
+        };
+
+        let changes = between(&order(2), &order(3));
+
+        let fields: Vec<ChangedField> = changes.iter().map(|change| change.field).collect();
+        assert_eq!(fields, [ChangedField::Quantity]);
+    }
 }

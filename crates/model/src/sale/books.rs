@@ -5,6 +5,7 @@ use rust_decimal::Decimal;
 
 use super::ErpId;
 use crate::ledger::{Books, Document, DocumentKind};
+use crate::tax::TaxByRate;
 
 /// What an ERP has invoiced of a sale, and what it is going to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -71,6 +72,62 @@ pub struct SaleDocument {
     pub day: Option<NaiveDate>,
     /// Its total. Of a collective document, this sale's share.
     pub total: Decimal,
+    /// The tax in `total`, with the same sign as `total`. `None` if the ERP does not say.
+    pub taxes: Option<TaxByRate>,
+    /// What else is checked before the service posts the document.
+    pub details: DocumentDetails,
+}
+
+/// What a document says besides its figures. A connector needs to fill this in only for drafts.
+/// The default states nothing, and so passes every check.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DocumentDetails {
+    /// To whom the document is addressed.
+    pub addressee: Option<Addressee>,
+    /// Present if the document charges for something taxable without any tax, not even one of 0 %.
+    /// It is absent if the connection says that the seller charges no tax.
+    pub untaxed: Option<UntaxedRevenue>,
+    /// The rows whose revenue account belongs to another rate, unless the connection accepts that.
+    pub misplaced: Vec<MisplacedRevenue>,
+    /// Whether the ERP rounds the total, as for a payment in cash. The shop has charged its own total.
+    pub has_cash_rounding: bool,
+}
+
+/// The names that a document prints above its address.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Addressee {
+    /// The name of the customer who owes the document's total.
+    pub name: String,
+    /// Whether that customer is a company.
+    pub is_company: bool,
+    /// That customer's VAT number.
+    pub vat_number: Option<String>,
+    /// The name of a contact of that customer, if the document prints one too.
+    pub contact: Option<String>,
+}
+
+/// What decides whether revenue without any tax can be given a reason.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UntaxedRevenue {
+    /// The scopes for which the connection has chosen a tax of 0 %: `EU`, `EXPORT`, a country, or
+    /// an empty text for all orders.
+    pub chosen_scopes: Vec<String>,
+    /// The seller's country.
+    pub seller_country: Option<String>,
+}
+
+/// A row of a document whose revenue account belongs to another rate than the row's tax.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MisplacedRevenue {
+    /// The rate of the row's tax, in percent.
+    pub rate: Decimal,
+    /// The name of the account, such as `8400 Revenue 19 % VAT`.
+    pub account: String,
+    /// The name or the code of the row's product.
+    pub product: String,
+    /// Whether today's settings give the row an account that fits its rate, so that
+    /// [`Booking::ApplySettings`](crate::booking::Booking::ApplySettings) can move it there.
+    pub can_be_moved: bool,
 }
 
 /// How a document has come about.

@@ -34,6 +34,8 @@ pub struct SaleLine {
     /// The size of the ERP's unit in other units, by their code: `GRM` is 1000 for a line in kg.
     /// For a unit that is not listed, `qty` is taken to be the ordered quantity.
     pub unit_sizes: BTreeMap<String, Decimal>,
+    /// Whether the quantities are in the unit of the order's line, whichever unit that is.
+    pub is_in_ordered_unit: bool,
     /// Whether the product is a service, which is never shipped.
     pub is_service: bool,
     /// Whether the line costs nothing, like a sample or a replacement that staff have added.
@@ -54,10 +56,15 @@ pub struct SaleLine {
 /// The quantity of a line in one shipment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShippedPart {
-    /// The id of the [`SaleShipment`].
+    /// The id of the [`SaleShipment`], or [`ShippedPart::UNLISTED`].
     pub shipment: ErpId,
     /// The quantity, in the ERP's unit.
     pub qty: Decimal,
+}
+
+impl ShippedPart {
+    /// Stands for the shipments that the ERP counts in a line, and does not list.
+    pub const UNLISTED: ErpId = ErpId(String::new());
 }
 
 /// Goods that have left the warehouse together.

@@ -3,7 +3,7 @@
 
 use rust_decimal::Decimal;
 
-use super::{ErpId, Sale, SaleLine};
+use super::{ErpId, Sale, SaleLine, ShippedPart};
 use crate::money;
 use crate::order::{LineKind, Order, OrderLine, counts_pieces};
 
@@ -71,10 +71,18 @@ impl Sale {
         matched
     }
 
+    /// Whether the ERP says that goods have left, in a shipment that it lists or in another one.
+    #[must_use]
+    pub fn has_shipped_goods(&self) -> bool {
+        let has_shipments = self.shipments.as_ref().is_some_and(|all| !all.is_empty());
+        let mut lines = self.lines.iter().flatten();
+
+        has_shipments || lines.any(|line| line.is_in(&ShippedPart::UNLISTED))
+    }
+
     /// Whether goods have left, and not all of them have come back.
     #[must_use]
     pub fn customer_has_goods(&self) -> bool {
-        let has_shipments = self.shipments.as_ref().is_some_and(|all| !all.is_empty());
         let has_returns = self.returns.as_ref().is_some_and(|all| !all.is_empty());
         let is_nothing_kept = self.lines.as_ref().is_some_and(|lines| {
             lines
@@ -83,7 +91,7 @@ impl Sale {
         });
 
         let is_all_back = has_returns && is_nothing_kept;
-        has_shipments && !is_all_back
+        self.has_shipped_goods() && !is_all_back
     }
 }
 
@@ -145,13 +153,17 @@ impl SaleLine {
     /// conversion is an estimate, which changes whenever either side changes its quantity.
     #[must_use]
     pub fn has_exact_unit(&self, ordered: &OrderLine) -> bool {
-        counts_pieces(&ordered.unit) || self.unit_sizes.contains_key(&ordered.unit)
+        self.has_unit_of(ordered) || self.unit_sizes.contains_key(&ordered.unit)
+    }
+
+    fn has_unit_of(&self, ordered: &OrderLine) -> bool {
+        self.is_in_ordered_unit || counts_pieces(&ordered.unit)
     }
 
     /// Converts a quantity of this line to the unit of the `ordered` line: the ERP may count kg
     /// where the shop sold g. A quantity that cannot be converted counts as zero.
     pub(crate) fn in_unit_of(&self, ordered: &OrderLine, qty: Decimal) -> Decimal {
-        let converted = if counts_pieces(&ordered.unit) {
+        let converted = if self.has_unit_of(ordered) {
             Some(qty)
         } else if let Some(size) = self.unit_sizes.get(&ordered.unit) {
             qty.checked_mul(*size)

@@ -5,6 +5,7 @@ use rust_decimal::Decimal;
 
 use super::ErpId;
 use crate::ledger::RefundEntry;
+use crate::payment::Reversal;
 
 /// The money that an ERP has booked for a sale, or may have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,6 +21,9 @@ pub struct SaleMoney {
     pub unassigned: Vec<UnassignedMoney>,
     /// What is not matched yet of the sale's posted documents and of its `bookings`.
     pub open_items: Vec<OpenItem>,
+    /// Whether the ERP books every payment that it accepts from the service. Otherwise a payment
+    /// that it has never shown is left to staff.
+    pub has_all_payments: bool,
 }
 
 /// A payment, a payout, a statement line or a journal entry that belongs to a sale.
@@ -51,7 +55,7 @@ pub enum MoneyOrigin {
     },
     /// The service has booked this payout.
     Payout {
-        /// Our id of the refund.
+        /// Our id of the refund, or the shop's.
         refund_id: String,
     },
     /// Staff have booked it.
@@ -127,7 +131,10 @@ impl MoneyBooking {
     pub fn is_payout_of(&self, refund: &RefundEntry) -> bool {
         match &self.origin {
             MoneyOrigin::Payment { .. } => false,
-            MoneyOrigin::Payout { refund_id } => refund.id.as_ref() == Some(refund_id),
+            MoneyOrigin::Payout { refund_id } => {
+                refund.id.as_ref() == Some(refund_id)
+                    || refund.refund.external_refund_id.as_ref() == Some(refund_id)
+            }
             MoneyOrigin::Staff { label } => {
                 self.amount < Decimal::ZERO && label.as_ref() == Some(&payout_name(refund))
             }
@@ -145,7 +152,12 @@ impl MoneyBooking {
 /// are recognised by this text, so it must never change.
 #[must_use]
 pub fn payout_name(refund: &RefundEntry) -> String {
-    let shops_id = refund.refund.external_refund_id.as_deref();
-    let id = shops_id.or(refund.id.as_deref()).unwrap_or_default();
-    format!("refund {id}")
+    format!("refund {}", refund.name())
+}
+
+/// What a comparison calls a reversal, such as `reversal dp_1`. Staff can put this name after the
+/// sale's number in the memo of their booking.
+#[must_use]
+pub fn reversal_name(reversal: &Reversal) -> String {
+    format!("reversal {}", reversal.reference)
 }

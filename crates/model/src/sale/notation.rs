@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `payment 100` | The service has booked the payment named `100` |
 //! | `payout 30` | The service has paid out the refund `30`, or the one in `for=` |
-//! | `staff -30` | Staff have booked money. `for=` gives it the name of a refund's payout |
+//! | `staff -30` | Staff have booked money. `for=` gives it the name of a refund's payout, and `dispute=` that of a reversal |
 //! | `unassigned -30` | A booking that names no sale, perhaps with `nobody` or `expense` |
 //! | `invoice 100` | A posted invoice, with the number `I1` or the one in `number=` |
 //! | `credit 30` | Our credit note for the refund `30`, or the one in `for=` |
@@ -21,16 +21,18 @@
 //!
 //! Money is in the journal `card` and on `anna`, unless `in=` or `on=` say otherwise, and is not
 //! `matched`. Money and documents can be a `draft` or `cancelled`, and documents can be `reset`.
+//! A document states its taxes only with `tax=`.
 
 use rust_decimal::Decimal;
 
 use super::{
-    Dispatch, DocumentOrigin, DocumentStatus, ErpId, MoneyBooking, MoneyOrigin, MoneyStatus,
-    NextInvoice, Sale, SaleBooks, SaleDocument, SaleLine, SaleMoney, SaleShipment, SaleStatus,
-    ShippedPart, UnassignedMoney, Undelivered,
+    Dispatch, DocumentDetails, DocumentOrigin, DocumentStatus, ErpId, MoneyBooking, MoneyOrigin,
+    MoneyStatus, NextInvoice, Sale, SaleBooks, SaleDocument, SaleLine, SaleMoney, SaleShipment,
+    SaleStatus, ShippedPart, UnassignedMoney, Undelivered,
 };
 use crate::ledger::DocumentKind;
 pub(crate) use crate::ledger::tests::play;
+use crate::tax::TaxByRate;
 
 pub(crate) fn id(text: &str) -> ErpId {
     ErpId(text.to_owned())
@@ -38,6 +40,14 @@ pub(crate) fn id(text: &str) -> ErpId {
 
 pub(crate) fn decimal(text: &str) -> Decimal {
     text.parse().expect("a figure")
+}
+
+/// Reads `19:12.77+7:1.31`. An empty text is no tax.
+pub(crate) fn taxes(text: &str) -> TaxByRate {
+    let pairs = text.split('+').filter_map(|tax| tax.split_once(':'));
+    pairs
+        .map(|(rate, amount)| (decimal(rate), decimal(amount)))
+        .collect()
 }
 
 /// The words of one fact.
@@ -112,6 +122,8 @@ impl Fact<'_> {
             is_collective: self.has("collective"),
             day: self.value("day").map(|day| day.parse().expect("a date")),
             total: self.figure(),
+            taxes: self.value("tax").map(taxes),
+            details: DocumentDetails::default(),
         }
     }
 }
@@ -160,7 +172,9 @@ pub(crate) fn sale(facts: &str) -> Sale {
                 money.bookings.push(fact.booking(origin, -fact.figure()));
             }
             "staff" => {
-                let label = fact.value("for").map(|id| format!("refund {id}"));
+                let payout = fact.value("for").map(|id| format!("refund {id}"));
+                let reversal = fact.value("dispute").map(|id| format!("reversal {id}"));
+                let label = payout.or(reversal);
                 let origin = MoneyOrigin::Staff { label };
                 money.bookings.push(fact.booking(origin, fact.figure()));
             }

@@ -19,6 +19,9 @@ use crate::record::PRICE_DIGITS;
 /// The import column that links a credit note's row to a sale's line.
 pub(super) const SALE_LINE_LINK: &str = "invoice_line_ids/sale_line_ids/.id";
 
+/// The import column of a row's revenue account.
+const ACCOUNT: &str = "invoice_line_ids/account_id/.id";
+
 /// What is to be reversed of the posted invoices.
 #[derive(Default)]
 pub(super) struct Correction<'a> {
@@ -161,15 +164,44 @@ impl InvoicedPieces<'_> {
         let unit_price = (price.unit * share).round_dp(PRICE_DIGITS);
         let taxes: Vec<String> = price.taxes.iter().map(i64::to_string).collect();
 
-        vec![
+        let mut row = vec![
             ("invoice_line_ids/product_id/.id", product.to_string()),
             ("invoice_line_ids/name", text),
             ("invoice_line_ids/quantity", self.qty.to_string()),
             ("invoice_line_ids/price_unit", unit_price.to_string()),
             ("invoice_line_ids/discount", price.discount.to_string()),
             ("invoice_line_ids/tax_ids/.id", taxes.join(",")),
-        ]
+        ];
+        row.extend(self.row.revenue.account_id().map(account_cell));
+        row
     }
+}
+
+/// The cell that gives a row of a credit note this revenue account.
+pub(super) fn account_cell(account: i64) -> (&'static str, String) {
+    (ACCOUNT, account.to_string())
+}
+
+/// The newest row that still charges a line, and that the message does not reverse.
+pub(super) fn invoiced_row<'a>(
+    goal: &Goal<'_>,
+    documents: &'a Documents,
+    position: &Position<'a>,
+) -> Option<&'a DocumentRow> {
+    invoiced_rows(documents, position.sold)
+        .into_iter()
+        .rfind(|row| !has_old_price(goal, position, row))
+}
+
+/// The rows that still charge a line, oldest first.
+pub(super) fn invoiced_rows<'a>(
+    documents: &'a Documents,
+    sold: &'a SoldLine,
+) -> Vec<&'a DocumentRow> {
+    let invoiced = still_invoiced(documents, sold);
+    let mut rows: Vec<&DocumentRow> = invoiced.iter().map(|pieces| pieces.row).collect();
+    rows.sort_by_key(|row| row.id);
+    rows
 }
 
 /// Whether an invoice's row has a price or a tax that the message has replaced on the sale's line.

@@ -22,7 +22,7 @@ use super::goal::Goal;
 use super::position::{Pieces, Position, QUANTITY_DIGITS};
 use super::problems::Problems;
 use super::sold_line::SoldLine;
-use crate::read::Document;
+use crate::read::OdooDocument;
 
 /// The credit notes that are to be made.
 pub(super) struct CreditPlan<'a> {
@@ -116,7 +116,7 @@ impl<'a> Planner<'a> {
     }
 
     /// What a document credits beyond the goods that Odoo is going to invoice again.
-    fn lasting_credit(&self, document: &Document) -> Decimal {
+    fn lasting_credit(&self, document: &OdooDocument) -> Decimal {
         if is_invoice_of_sale(document) {
             return Decimal::ZERO;
         }

@@ -1,4 +1,4 @@
-//! The addresses, the carrier and the instructions of an amended order.
+//! The addresses, the fiscal position, the carrier and the instructions of an amended order.
 //!
 //! These details get their current values, but only from an amendment that changes them. An address
 //! that staff have corrected in Odoo therefore stays until the shop has a new one.
@@ -44,6 +44,8 @@ pub(super) async fn follow(
     if goal.changes_any(BUYER_FIELDS) {
         follow_buyer(session, goal, sale, problems).await?;
     }
+
+    problems.record_rejection(follow_taxes(session, goal, sale).await)?;
 
     if shipping_method(previous) != shipping_method(amended) {
         follow_carrier(session, goal, sale, previous, problems).await?;
@@ -119,6 +121,9 @@ async fn write_buyer(
     if let Some(id) = fiscal_position::of_order(session, &goal.order).await? {
         values["fiscal_position_id"] = id.into();
     }
+    if buyer.has_early_payment_discount {
+        values["payment_term_id"] = link(None);
+    }
     // Odoo would give a quotation the customer's price list, and with it another currency.
     if sale.is_quotation() {
         values["pricelist_id"] = link(linked_id(&sale.record, "pricelist_id"));
@@ -135,6 +140,29 @@ async fn write_buyer(
     let values = json!({"partner_id": recipient});
     let what = "change the delivery's address";
     session.write(PICKING, &ids, values, what).await
+}
+
+/// Writes the fiscal position, if the amendment changes the taxes to those of another one. A shop
+/// may take the tax off an order some time after it has added the buyer's VAT number.
+async fn follow_taxes(
+    session: &Session<'_>,
+    goal: &Goal<'_>,
+    sale: &mut CurrentSale,
+) -> Result<(), Failure> {
+    let Some(previous) = &goal.previous else {
+        return Ok(());
+    };
+
+    let position = fiscal_position::of_order(session, &goal.order).await?;
+    let is_written = position == linked_id(&sale.record, "fiscal_position_id");
+    if is_written || position == fiscal_position::of_order(session, previous).await? {
+        return Ok(());
+    }
+
+    let values = json!({"fiscal_position_id": link(position)});
+    let what = "change the sale's fiscal position";
+    session.write(SALE, &[sale.id], values, what).await?;
+    sale.refresh(session, goal).await
 }
 
 async fn follow_carrier(

@@ -8,7 +8,7 @@ use model::sale::{DocumentOrigin, DocumentStatus};
 use rust_decimal::Decimal;
 
 use super::goal::Goal;
-use crate::read::{Document, DocumentRow};
+use crate::read::{DocumentRow, OdooDocument};
 
 /// What the ledger makes of a document.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -25,10 +25,10 @@ enum Standing {
 
 /// A sale's documents, oldest first.
 #[derive(Default)]
-pub(super) struct Documents(Vec<(Document, Standing)>);
+pub(super) struct Documents(Vec<(OdooDocument, Standing)>);
 
 impl Documents {
-    pub(super) fn judge(documents: Vec<Document>, goal: &Goal<'_>) -> Documents {
+    pub(super) fn judge(documents: Vec<OdooDocument>, goal: &Goal<'_>) -> Documents {
         let judged = documents.into_iter().map(|document| {
             let standing = standing(&document, goal);
             (document, standing)
@@ -36,22 +36,22 @@ impl Documents {
         Documents(judged.collect())
     }
 
-    pub(super) fn all(&self) -> impl DoubleEndedIterator<Item = &Document> {
+    pub(super) fn all(&self) -> impl DoubleEndedIterator<Item = &OdooDocument> {
         self.0.iter().map(|(document, _)| document)
     }
 
     /// The documents that are posted, or are going to be.
-    pub(super) fn counted(&self) -> impl Iterator<Item = &Document> {
+    pub(super) fn counted(&self) -> impl Iterator<Item = &OdooDocument> {
         self.with(Standing::Counts)
     }
 
     /// The drafts that are to be cancelled, once their replacements exist.
-    pub(super) fn outdated(&self) -> impl Iterator<Item = &Document> {
+    pub(super) fn outdated(&self) -> impl Iterator<Item = &OdooDocument> {
         self.with(Standing::Outdated)
     }
 
     /// The draft credit notes for refunds, outdated or not, except those that nobody claims.
-    pub(super) fn drafts_for_refunds(&self) -> impl Iterator<Item = &Document> {
+    pub(super) fn drafts_for_refunds(&self) -> impl Iterator<Item = &OdooDocument> {
         self.0
             .iter()
             .filter(|(_, standing)| *standing != Standing::Unclaimed)
@@ -59,7 +59,7 @@ impl Documents {
             .filter(|note| note.status == DocumentStatus::Draft && is_for_any_refund(note))
     }
 
-    fn with(&self, wanted: Standing) -> impl Iterator<Item = &Document> {
+    fn with(&self, wanted: Standing) -> impl Iterator<Item = &OdooDocument> {
         self.0
             .iter()
             .filter(move |(_, standing)| *standing == wanted)
@@ -67,7 +67,7 @@ impl Documents {
     }
 
     /// The invoices that count, without those that only take a credit note back.
-    pub(super) fn invoices(&self) -> impl Iterator<Item = &Document> {
+    pub(super) fn invoices(&self) -> impl Iterator<Item = &OdooDocument> {
         self.counted()
             .filter(|document| is_invoice_of_sale(document))
     }
@@ -77,7 +77,7 @@ impl Documents {
     }
 
     /// The credit note that counts for a refund.
-    pub(super) fn credit_note_of(&self, refund: &RefundEntry) -> Option<&Document> {
+    pub(super) fn credit_note_of(&self, refund: &RefundEntry) -> Option<&OdooDocument> {
         self.counted().find(|note| is_for(note, refund))
     }
 
@@ -119,7 +119,7 @@ impl Documents {
     }
 }
 
-fn standing(document: &Document, goal: &Goal<'_>) -> Standing {
+fn standing(document: &OdooDocument, goal: &Goal<'_>) -> Standing {
     match document.status {
         DocumentStatus::Cancelled => return Standing::Cancelled,
         DocumentStatus::Posted => return Standing::Counts,
@@ -143,26 +143,26 @@ fn standing(document: &Document, goal: &Goal<'_>) -> Standing {
 }
 
 /// Whether a document is our credit note for this refund, in whatever state.
-pub(super) fn is_for(document: &Document, refund: &RefundEntry) -> bool {
+pub(super) fn is_for(document: &OdooDocument, refund: &RefundEntry) -> bool {
     let refund_id = refund.id.as_deref();
     refund_id.is_some_and(|id| document.is_for_refund(id))
 }
 
-pub(super) fn is_for_any_refund(document: &Document) -> bool {
+pub(super) fn is_for_any_refund(document: &OdooDocument) -> bool {
     matches!(document.origin, DocumentOrigin::Refund { .. })
 }
 
 /// Whether a document is our credit note for a refund, or an invoice that takes a credit note back.
-pub(super) fn is_about_refund(document: &Document) -> bool {
+pub(super) fn is_about_refund(document: &OdooDocument) -> bool {
     is_for_any_refund(document) || document.origin == DocumentOrigin::ReversedCredit
 }
 
-pub(super) fn is_invoice_of_sale(document: &Document) -> bool {
+pub(super) fn is_invoice_of_sale(document: &OdooDocument) -> bool {
     document.kind == DocumentKind::Invoice && document.origin == DocumentOrigin::Sale
 }
 
 /// This includes the credit note that Odoo makes from the sale, for returned goods.
-fn is_credit_note_of_staff(document: &Document) -> bool {
+fn is_credit_note_of_staff(document: &OdooDocument) -> bool {
     let is_ours = is_for_any_refund(document) || document.origin == DocumentOrigin::Correction;
     document.kind == DocumentKind::CreditNote && !is_ours
 }

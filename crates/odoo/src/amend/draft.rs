@@ -1,6 +1,7 @@
 //! Imports one credit note as a draft. Its external id makes that idempotent.
 
 use chrono::NaiveDate;
+use connector::erp::text::each_line;
 use connector::erp::{comparison, refund};
 use connector::{Failure, Receipt};
 use model::ledger::RefundEntry;
@@ -10,17 +11,18 @@ use model::refund::Refund;
 use rust_decimal::Decimal;
 use serde_json::json;
 
-use super::correction::{Correction, SALE_LINE_LINK};
+use super::correction::{Correction, SALE_LINE_LINK, account_cell};
 use super::credits::MissingNote;
 use super::current::{CurrentSale, check_may_credit};
 use super::documents::is_for;
 use super::goal::Goal;
 use super::position::{Pieces, Position};
-use super::sold_products;
+use super::{as_charged, sold_products};
 use crate::api::Row;
 use crate::external_id::ExternalId;
 use crate::failure::{accepted, not_visible, outcome_of_import};
 use crate::mapping::{Mapping, as_document_row};
+use crate::master_data::catalogue;
 use crate::period::{self, Journal};
 use crate::record::{DOCUMENT, html, id_cell, linked_id, number_of};
 use crate::session::Session;
@@ -99,8 +101,7 @@ pub(super) async fn write_for_refund(
     let receipt = if let Some(found) = find(session, refund, &content).await? {
         found.receipt
     } else {
-        let master_data = sold_products::master_data(session, goal, sale, &content).await?;
-        let rows = Mapping::new(&content, &master_data, session.options).lines()?;
+        let rows = rows_as_charged(session, goal, sale, positions, &content).await?;
         let mut rows = link_rows(rows, &content, positions, missing.links.clone());
 
         // In an import, the header shares its row with the first line.
@@ -136,6 +137,40 @@ fn content_of(goal: &Goal<'_>, missing: &MissingNote<'_>) -> Result<Order, Failu
     };
 
     refund::credited_order(&credit, &earlier_credits, &goal.order)
+}
+
+/// Maps the lines of a credit note, each with the taxes and the account with which it was charged.
+async fn rows_as_charged(
+    session: &Session<'_>,
+    goal: &Goal<'_>,
+    sale: &CurrentSale,
+    positions: &[Position<'_>],
+    content: &Order,
+) -> Result<Vec<Row>, Failure> {
+    let master_data = sold_products::master_data(session, goal, sale, content).await?;
+    let taxes = catalogue::taxes_with_archived(&session.api).await?;
+
+    let mapping = Mapping::new(content, &master_data, session.options);
+    let by_settings = mapping.line_mapper()?;
+    let mut rows = each_line(content, |line| {
+        let charged = as_charged::of(line, goal, &sale.documents, positions);
+        match charged.and_then(|charged| as_charged::taxes_with(charged.taxes, &taxes)) {
+            Some(taxes) => mapping.line_with_taxes(line, taxes),
+            None => by_settings(line),
+        }
+    })?;
+
+    // Odoo would reject the empty cell of a row that is not invoiced yet. The bookkeeping gives such
+    // a credit note its accounts when it posts it.
+    let accounts: Option<Vec<i64>> = content
+        .items
+        .iter()
+        .map(|line| as_charged::of(line, goal, &sale.documents, positions)?.account)
+        .collect();
+    for (row, account) in rows.iter_mut().zip(accounts.unwrap_or_default()) {
+        row.push(account_cell(account));
+    }
+    Ok(rows)
 }
 
 async fn add_missing_rounding(
@@ -206,7 +241,9 @@ async fn find(
         return Ok(None);
     };
 
-    let totals = totals::of(&note, "invoice_line_ids", content);
+    // The tax follows the invoice, and is compared with the order's before the draft is posted.
+    let mut totals = totals::of(&note, "invoice_line_ids", content);
+    totals.untaxed = None;
     let missing_rounding = comparison::rounding(&totals, content).map_err(|difference| {
         Failure::Conflict(format!("the ERP's credit note (id {id}) has {difference}"))
     })?;
@@ -261,7 +298,10 @@ fn header(
         .and_then(|invoice| invoice.partner)
         .or(linked_id(&sale.record, "partner_invoice_id"));
     let currency = linked_id(&sale.record, "currency_id");
-    let fiscal_position = linked_id(&sale.record, "fiscal_position_id");
+    let fiscal_position = match invoice {
+        Some(invoice) => invoice.fiscal_position,
+        None => linked_id(&sale.record, "fiscal_position_id"),
+    };
 
     vec![
         ("id", id.to_string()),
@@ -274,6 +314,9 @@ fn header(
         ("ref", order_number.to_owned()),
         ("reversed_entry_id/.id", id_cell(invoice_id)),
         ("narration", html(reason)),
+        // The customer's payment terms and a default cash rounding can both change the total.
+        ("invoice_payment_term_id/.id", String::new()),
+        ("invoice_cash_rounding_id/.id", String::new()),
     ]
 }
 

@@ -1,12 +1,12 @@
 //! What a sale is to become. No I/O.
 
 use connector::Failure;
-use connector::erp::line_taxes::restated;
 use connector::erp::{MessageType, Outgoing};
 use model::ledger::{Ledger, RefundEntry, Split, Stop, StoredLedger};
 use model::order::diff::{self, ChangedField, OrderChange};
 use model::order::{Order, OrderLine};
 use model::refund::Refund;
+use model::tax::{country, restated};
 use model::tolerance;
 use rust_decimal::Decimal;
 
@@ -30,10 +30,18 @@ impl<'a> Goal<'a> {
             None => ledger_in_payload(message)?,
         };
 
+        // A hold or a release changes no content, like an amendment of an order to itself. So the
+        // lines keep what staff have changed in Odoo.
+        let content = &message.content;
+        let previous = match message.message_type {
+            MessageType::OrderHeld | MessageType::OrderReleased => &content.order,
+            _ => &content.previous,
+        };
+
         Ok(Goal {
             message,
             order: restated(ledger.order().clone()),
-            previous: message.content.previous.clone().map(restated),
+            previous: previous.clone().map(restated),
             ledger,
         })
     }
@@ -44,7 +52,7 @@ impl<'a> Goal<'a> {
 
     /// Whether the message is about all lines. A refund is only about the goods that it names.
     pub(super) fn covers_all_lines(&self) -> bool {
-        self.is(MessageType::OrderAmended) || self.is(MessageType::OrderReopened)
+        self.message.message_type.is_change() || self.is(MessageType::OrderReopened)
     }
 
     /// Whether the message reopens the order, and the order has not been cancelled again since.
@@ -69,6 +77,17 @@ impl<'a> Goal<'a> {
     pub(super) fn keeps_quantity(&self, line: &OrderLine) -> bool {
         self.earlier_versions_of(line)
             .any(|old| old.qty == line.qty)
+    }
+
+    /// Whether an amendment leaves the taxes of a line as they were, and the country that decides
+    /// them.
+    pub(super) fn keeps_taxes(&self, line: &OrderLine) -> bool {
+        let keeps_country = self.previous.as_ref().and_then(country) == country(&self.order);
+
+        keeps_country
+            && self
+                .earlier_versions_of(line)
+                .any(|old| kinds_of_tax(old) == kinds_of_tax(line))
     }
 
     /// A line as it was before an amendment. Several lines can fit, if they have no ids.
@@ -116,6 +135,14 @@ impl<'a> Goal<'a> {
     }
 }
 
+/// The rate and the category of each tax on a line.
+fn kinds_of_tax(line: &OrderLine) -> Vec<(Option<Decimal>, Option<&str>)> {
+    let taxes = line.taxes.iter();
+    taxes
+        .map(|tax| (tax.rate, tax.category.as_deref()))
+        .collect()
+}
+
 /// The ledger as far as the message's payload tells it.
 fn ledger_in_payload(message: &Outgoing) -> Result<Ledger, Failure> {
     let content = &message.content;
@@ -151,6 +178,7 @@ fn whole_credit(id: Option<String>, credit: &Refund) -> RefundEntry {
             items: credit.items.clone(),
             returns: Vec::new(),
             assumed_unshipped: Vec::new(),
+            is_asked: false,
         },
     }
 }

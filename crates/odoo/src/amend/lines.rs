@@ -5,6 +5,7 @@
 
 use connector::Failure;
 use connector::erp::comparison;
+use connector::erp::tax::Tax;
 use model::money::exact;
 use model::order::OrderLine;
 use rust_decimal::Decimal;
@@ -17,13 +18,13 @@ use super::position::{self, Position, Treatment};
 use super::problems::Problems;
 use super::quantities::{self, update_command, write_lines};
 use super::sold_line::{ADDED_LINE, Origin, SoldLine};
-use super::{differences, sold_products};
+use super::{as_charged, differences, sold_products};
 use crate::api::Row;
 use crate::external_id::ExternalId;
 use crate::failure::accepted;
 use crate::lock::while_unlocked;
 use crate::mapping::{Mapping, as_own_row, name_of};
-use crate::master_data::MasterData;
+use crate::master_data::{MasterData, catalogue};
 use crate::record::{SALE, SALE_LINE, json_number};
 use crate::session::Session;
 use crate::{rounding, totals};
@@ -105,7 +106,12 @@ async fn write_content(
     problems: &mut Problems,
 ) -> Result<bool, Failure> {
     let master_data = sold_products::master_data(session, goal, sale, &goal.order).await?;
-    let changes = content_changes(session, goal, sale, &master_data, problems)?;
+    let mut all_taxes = Vec::new();
+    if sale.documents.has_invoice() {
+        all_taxes = catalogue::taxes_with_archived(&session.api).await?;
+    }
+
+    let changes = content_changes(session, goal, sale, &master_data, &all_taxes, problems)?;
     if changes.new_lines.is_empty() && changes.updates.is_empty() {
         return Ok(changes.keeps_price_of_staff);
     }
@@ -135,6 +141,7 @@ fn content_changes(
     goal: &Goal<'_>,
     sale: &CurrentSale,
     master_data: &MasterData,
+    all_taxes: &[Tax],
     problems: &mut Problems,
 ) -> Result<ContentChanges, Failure> {
     let options = session.options;
@@ -170,7 +177,15 @@ fn content_changes(
             continue;
         }
 
-        let row = match map_line(line) {
+        let invoiced_taxes = sold
+            .and_then(|sold| as_charged::unchanged_taxes(goal, &sale.documents, line, sold))
+            .and_then(|ids| as_charged::taxes_with(ids, all_taxes));
+        let mapped = match invoiced_taxes {
+            Some(taxes) => mapping.line_with_taxes(line, taxes),
+            None => map_line(line),
+        };
+
+        let row = match mapped {
             Ok(row) => as_own_row(row),
             Err(why) => {
                 let qty = line.qty.normalize();

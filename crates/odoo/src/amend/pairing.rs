@@ -38,7 +38,10 @@ pub(super) fn pair<'a>(
     let mut pairs = Vec::new();
     for line in &order.items {
         let sold = by_line_id(line, sold_lines).or_else(|| {
+            // A line may have been sold before its rate got a product of its own.
+            let general_code = skus.code_for(line.kind, &[]);
             let place = place_by_code(skus.code_of(line), &unpaired)
+                .or_else(|| place_by_code(general_code, &unpaired))
                 .or_else(|| place_by_name(line, &unpaired, &ordered_codes))?;
             Some(unpaired.remove(place))
         });

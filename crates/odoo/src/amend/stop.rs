@@ -108,9 +108,10 @@ async fn has_route_begun(session: &Session<'_>, open_ids: &[i64]) -> Result<bool
 fn reason(stop: Stop) -> &'static str {
     match stop {
         Stop::Cancelled => "the order is cancelled",
-        Stop::Refunded => "the order is refunded in full",
+        Stop::Refunded => "the order is fully refunded",
         Stop::AwaitingPayment => "the order waits for its payment",
         Stop::Underpaid => "the order was raised, and the rest is not paid",
+        Stop::PaymentReversed => "a payment of the order was reversed",
         Stop::OnHold => "the order is on hold in the shop",
     }
 }

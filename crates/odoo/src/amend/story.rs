@@ -46,8 +46,9 @@ use crate::api::Row;
 use crate::master_data::products::Product;
 use crate::master_data::units::Units;
 use crate::options::Options;
-use crate::read::{Document, DocumentRow};
+use crate::read::{DocumentRow, OdooDocument};
 use crate::record::Price;
+use crate::revenue::{Account, Revenue};
 
 /// The id of the sale's only line.
 const LINE: i64 = 1;
@@ -221,7 +222,7 @@ impl<'a> Story<'a> {
     }
 }
 
-fn document(id: i64, words: &[&str]) -> Document {
+fn document(id: i64, words: &[&str]) -> OdooDocument {
     use DocumentKind::{CreditNote, Invoice};
 
     let (status, revision, words) = match words {
@@ -250,10 +251,11 @@ fn document(id: i64, words: &[&str]) -> Document {
         }
         _ => panic!("{words:?} is no fact"),
     };
-    let rows: Vec<DocumentRow> = rows.join(" ").split(" + ").map(document_row).collect();
+    let rows = rows.join(" ");
+    let rows: Vec<DocumentRow> = rows.split(" + ").map(|row| document_row(id, row)).collect();
     let total = rows.iter().map(|row| row.total).sum();
 
-    Document {
+    OdooDocument {
         id,
         kind,
         origin,
@@ -264,20 +266,27 @@ fn document(id: i64, words: &[&str]) -> Document {
         day: None,
         partner: None,
         customer: None,
+        addressee: None,
+        fiscal_position: None,
+        seller_country: None,
+        has_cash_rounding: false,
         total,
+        taxes: None,
         whole_total: total,
         sale_numbers: Vec::new(),
         rows,
     }
 }
 
-fn document_row(text: &str) -> DocumentRow {
+/// The row and its account have the id of their document.
+fn document_row(id: i64, text: &str) -> DocumentRow {
     let (sale_lines, qty, unit) = match text.split_once(" at ") {
         Some((qty, price)) => (vec![LINE], number(qty), number(price)),
         None => (Vec::new(), Decimal::ONE, number(text)),
     };
 
     DocumentRow {
+        id,
         sale_lines,
         is_down_payment: false,
         qty,
@@ -286,6 +295,15 @@ fn document_row(text: &str) -> DocumentRow {
             ..Price::default()
         },
         total: qty * unit,
+        revenue: Revenue {
+            account: Some(Account {
+                id,
+                ..Account::default()
+            }),
+            rates: Some(Vec::new()),
+            product: None,
+        },
+        better_place: None,
     }
 }
 

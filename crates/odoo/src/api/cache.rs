@@ -12,6 +12,7 @@ const TTL: Duration = Duration::from_mins(1);
 const MASTER_DATA: &[&str] = &[
     "account.fiscal.position",
     "account.journal",
+    "account.payment.term",
     "account.tax",
     "delivery.carrier",
     "product.pricelist",

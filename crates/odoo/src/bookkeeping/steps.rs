@@ -9,12 +9,13 @@ use model::sale::{ErpId, payout_name};
 use rust_decimal::Decimal;
 use serde_json::json;
 
+use super::rows;
 use crate::api::Reply;
 use crate::external_id::ExternalId;
 use crate::failure::accepted;
 use crate::payment::{self, Direction};
 use crate::period::{self, Journal};
-use crate::read::{OdooSale, odoo_id};
+use crate::read::{OdooDocument, OdooSale, odoo_id};
 use crate::record::{DOCUMENT, JOURNAL_ITEM};
 use crate::session::Session;
 use crate::{posting, rounding};
@@ -35,13 +36,23 @@ pub(super) async fn execute(
         Booking::AddRounding { document, amount } => {
             add_rounding(session, message, ledger, odoo_id(document), *amount).await?;
         }
+        Booking::ApplySettings { document } => {
+            rows::apply_settings(session, ledger, draft(sale, document)).await?;
+        }
         Booking::Post { document, book_on } => {
-            return post(session, message, sale, odoo_id(document), *book_on).await;
+            return post(session, message, sale, draft(sale, document), *book_on).await;
         }
         Booking::PayOut(payout) => return pay_out(session, message, ledger, sale, payout).await,
         Booking::Match(items) => match_items(session, items).await?,
     }
     Ok(false)
+}
+
+fn draft<'a>(sale: &'a OdooSale, id: &ErpId) -> &'a OdooDocument {
+    sale.documents
+        .iter()
+        .find(|document| document.id == odoo_id(id))
+        .expect("the step was chosen from these documents")
 }
 
 /// The invoice has no external id. Odoo's own dialog makes it, and takes only what no other invoice
@@ -92,20 +103,19 @@ async fn post(
     session: &Session<'_>,
     message: &Outgoing,
     sale: &OdooSale,
-    draft_id: i64,
+    draft: &OdooDocument,
     book_on: Option<NaiveDate>,
 ) -> Result<bool, Failure> {
     let options = &session.options.sales;
-    let draft = sale
-        .documents
-        .iter()
-        .find(|document| document.id == draft_id)
-        .expect("the step was chosen from these documents");
+    let draft_id = draft.id;
     let noun = match draft.kind {
         DocumentKind::Invoice => "invoice",
         DocumentKind::CreditNote => "credit note",
     };
 
+    if draft.kind == DocumentKind::CreditNote {
+        rows::follow_invoice(session, draft, &sale.documents).await?;
+    }
     if let Some(day) = book_on {
         let what = "book the credit note with its invoice";
         session

@@ -58,6 +58,9 @@ pub(super) fn columns(
     if let Some(contact) = buyer.shipping_address {
         row.push(("partner_shipping_id/.id", contact.to_string()));
     }
+    if buyer.has_early_payment_discount {
+        row.push(("payment_term_id/.id", String::new()));
+    }
     row.push(("client_order_ref", order_number.clone()));
     row.push(("origin", message.reference.clone()));
     if let Some(time) = placed_at {

@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 
 use connector::Failure;
 use connector::erp::options::Named;
-use connector::erp::tax::{self, Tax};
+use connector::erp::tax::{self, Tax, TaxResolver};
 use connector::erp::value;
 use connector::outcome::shortened;
 use model::json::Json;
-use serde_json::json;
+use model::order::Order;
+use serde_json::{Value, json};
 
 use crate::api::Api;
 use crate::options::Options;
-use crate::record::{decimal, is_set, linked_name};
+use crate::record::{decimal, id_list, is_set, linked_name};
 
 /// A price list, which determines the currency of a sale.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,21 +32,28 @@ pub(crate) struct Catalogue {
 
 impl Catalogue {
     pub(crate) async fn fetch(api: &Api) -> Result<Catalogue, Failure> {
-        let on_sales = json!([
-            ["type_tax_use", "=", "sale"],
-            ["amount_type", "=", "percent"]
-        ]);
-        let tax_fields = ["name", "amount", "price_include"];
-        let taxes = api.search("account.tax", on_sales, &tax_fields).await?;
-
+        let taxes = sales_taxes(api, json!(["active", "=", true])).await?;
         let pricelists = api
             .search("product.pricelist", json!([]), &["name", "currency_id"])
             .await?;
 
         Ok(Catalogue {
-            taxes: taxes.iter().filter_map(read_tax).collect(),
+            taxes,
             pricelists: pricelists.iter().filter_map(read_pricelist).collect(),
         })
+    }
+
+    /// What finds the taxes for the lines of an order.
+    pub(crate) fn resolver<'a>(
+        &'a self,
+        order: &'a Order,
+        options: &'a Options,
+    ) -> TaxResolver<'a> {
+        let resolver = TaxResolver::new(order, &self.taxes, &options.sales.taxes);
+        if options.seller_charges_no_tax {
+            return resolver.without_required_reason();
+        }
+        resolver
     }
 
     /// The price list of a currency, if any. Fails if the choice is ambiguous.
@@ -101,7 +109,54 @@ impl Catalogue {
     }
 }
 
-fn read_tax(row: &Json) -> Option<Tax> {
+/// The sales taxes, with those that staff have archived since an invoice has used them.
+pub(crate) async fn taxes_with_archived(api: &Api) -> Result<Vec<Tax>, Failure> {
+    sales_taxes(api, json!(["active", "in", [true, false]])).await
+}
+
+async fn sales_taxes(api: &Api, condition: Value) -> Result<Vec<Tax>, Failure> {
+    // A tax of the type `none` can be used only as a part of a group.
+    let domain = json!([
+        ["type_tax_use", "in", ["sale", "none"]],
+        ["amount_type", "in", ["percent", "group"]],
+        condition
+    ]);
+    let fields = [
+        "name",
+        "amount",
+        "amount_type",
+        "children_tax_ids",
+        "price_include",
+        "type_tax_use",
+    ];
+    let rows = api.search("account.tax", domain, &fields).await?;
+
+    Ok(rows
+        .iter()
+        .filter(|row| row.text("type_tax_use") != Some("none"))
+        .filter_map(|row| read_single_tax(row).or_else(|| read_group(row, &rows)))
+        .collect())
+}
+
+/// A group is left out if it has a part that is no percentage.
+fn read_group(row: &Json, all: &[Json]) -> Option<Tax> {
+    let mut parts = Vec::new();
+    for id in id_list(row, "children_tax_ids") {
+        let part = all
+            .iter()
+            .find(|other| value::id(other, &["id"]) == Some(id))?;
+        parts.push(read_single_tax(part)?);
+    }
+
+    let name = shortened(row.text("name")?);
+    Tax::group(value::id(row, &["id"])?, name, &parts)
+}
+
+fn read_single_tax(row: &Json) -> Option<Tax> {
+    if row.text("amount_type") == Some("group") {
+        return None;
+    }
+
     Some(Tax::new(
         value::id(row, &["id"])?,
         shortened(row.text("name")?),

@@ -1,5 +1,8 @@
 //! Finds or creates the contacts of an order: one customer per VAT number, or else per e-mail
-//! address, with a child contact for each further address.
+//! address and name, with a child contact for each further address.
+//!
+//! Odoo prints the customer's name on every invoice and parcel. So Anna and Bernd are two customers,
+//! even if they order with one e-mail address or from one account.
 //!
 //! Existing contacts are reused and never changed. A new contact gets an external id that is derived
 //! from what identifies it, so concurrent first orders of one customer create one contact.
@@ -7,8 +10,10 @@
 use connector::Failure;
 use connector::erp::Outgoing;
 use connector::erp::text::{customer_name, non_blank, returning_customer, vat_number};
+use connector::erp::value;
 use connector::http::nothing_changed;
 use model::json::Json;
+use model::name::{is_same_name, name_key};
 use model::order::{Address, Order};
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -22,7 +27,7 @@ use crate::external_id::ExternalId;
 use crate::failure::rejected_if_final;
 use crate::lookup::{is_named, name_in, names_of};
 use crate::options::EmailMatch;
-use crate::record::{CONTACT, ids};
+use crate::record::{CONTACT, ids, linked_id};
 use crate::session::Session;
 
 /// After this many counted attempts (a few minutes by default), a crash is blamed on the VAT
@@ -32,12 +37,18 @@ const CRASH_ATTEMPTS: i32 = 10;
 /// Fewer digits are a placeholder such as "n/a" or "0", which unrelated buyers share.
 const MIN_VAT_DIGITS: usize = 5;
 
+/// The field with the payment terms that Odoo gives a customer's sales.
+const PAYMENT_TERMS: &str = "property_payment_term_id";
+
 /// The ids of an order's contacts. For an order without an address, Odoo uses the customer's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Buyer {
     pub(crate) customer: i64,
     pub(crate) invoice_address: Option<i64>,
     pub(crate) shipping_address: Option<i64>,
+    /// Whether the customer's payment terms grant a discount for paying early. The shop has granted
+    /// none, so the sale must not get these terms. In some countries they even lower the tax.
+    pub(crate) has_early_payment_discount: bool,
 }
 
 /// The contact that is an order's customer.
@@ -47,6 +58,15 @@ struct MainContact {
     is_ours: bool,
 }
 
+impl MainContact {
+    /// Its record among `contacts`. An archived customer has none.
+    fn record<'a>(&self, contacts: &'a [Json]) -> Option<&'a Json> {
+        contacts
+            .iter()
+            .find(|contact| value::id(contact, &["id"]) == Some(self.id))
+    }
+}
+
 /// Finds or creates the customer and the addresses of an order. After a failure, the order itself has
 /// not been sent.
 pub(crate) async fn find_or_create(
@@ -54,27 +74,50 @@ pub(crate) async fn find_or_create(
     order: &Order,
     message: &Outgoing,
 ) -> Result<Buyer, Failure> {
+    let api = &session.api;
+
     // An order with only one address uses it for both purposes.
     let billing = order.billing_address.as_ref();
     let shipping = order.shipping_address.as_ref();
     let (billing, shipping) = (billing.or(shipping), shipping.or(billing));
 
     let own_id = external_id(session.tenant, order, &message.reference);
-    let customer = match find_customer(session, order, &own_id).await? {
+    let mut customer = match find_customer(session, order, &own_id).await? {
         Some(customer) => customer,
-        None => create_customer(&session.api, order, &own_id, billing, message).await?,
+        None => create_customer(api, order, &own_id, billing, message).await?,
     };
+
+    let mut contacts = Vec::new();
+    if billing.is_some() || buyer_name(order).is_some() {
+        contacts = contacts_of(api, &customer).await?;
+    }
+
+    // The external id of an account or an e-mail address leads to whoever has ordered with it first.
+    if let Some(name) = buyer_name(order)
+        && vat_key(order).is_none()
+        && let Some(stored) = customer.record(&contacts)
+        && is_another_buyer(stored, order, &name)
+    {
+        let key = digest([own_id.name(), name_key(&name).as_str()]);
+        let id = ExternalId::of(&[session.tenant, "buyer", &key]);
+        customer = create_customer(api, order, &id, billing, message).await?;
+        contacts = contacts_of(api, &customer).await?;
+    }
+
+    let terms = customer
+        .record(&contacts)
+        .and_then(|own| linked_id(own, PAYMENT_TERMS));
+    let has_early_payment_discount = grants_discount(api, terms).await?;
+
     let Some((billing, shipping)) = billing.zip(shipping) else {
         return Ok(Buyer {
             customer: customer.id,
             invoice_address: None,
             shipping_address: None,
+            has_early_payment_discount,
         });
     };
 
-    let domain = json!([["id", "child_of", customer.id]]);
-    let fields = [ADDRESS_FIELDS, &["state_id"]].concat();
-    let contacts = session.api.search(CONTACT, domain, &fields).await?;
     let family = Family {
         customer: customer.id,
         contacts: &contacts,
@@ -98,7 +141,45 @@ pub(crate) async fn find_or_create(
         customer: customer.id,
         invoice_address: Some(invoice_address),
         shipping_address: Some(shipping_address),
+        has_early_payment_discount,
     })
+}
+
+/// Whether a stored customer is somebody else than the order's buyer, who is called `name`.
+fn is_another_buyer(customer: &Json, order: &Order, name: &str) -> bool {
+    let Some(stored) = customer.text("name") else {
+        return false;
+    };
+
+    // "Anna Maria Erste" may be Anna Erste, but the company "Anna Erste GmbH" is not.
+    let is_stored_company = customer.get("is_company").and_then(Json::as_bool) == Some(true);
+    let is_either_a_company = is_stored_company || company_name(order).is_some();
+    if is_either_a_company && name_key(stored) != name_key(name) {
+        return true;
+    }
+
+    !is_same_name(stored, name)
+}
+
+/// The customer's own contact, and its child contacts.
+async fn contacts_of(api: &Api, customer: &MainContact) -> Result<Vec<Json>, Failure> {
+    let domain = json!([["id", "child_of", customer.id]]);
+    let fields = [ADDRESS_FIELDS, &["is_company", "state_id", PAYMENT_TERMS]].concat();
+    api.search(CONTACT, domain, &fields).await
+}
+
+/// Whether the payment terms with this id have a discount for paying early.
+async fn grants_discount(api: &Api, terms: Option<i64>) -> Result<bool, Failure> {
+    let Some(id) = terms else {
+        return Ok(false);
+    };
+
+    let domain = json!([
+        ["early_discount", "=", true],
+        ["active", "in", [true, false]]
+    ]);
+    let with_discount = api.search("account.payment.term", domain, &["id"]).await?;
+    Ok(ids(&with_discount).contains(&id))
 }
 
 /// The external id for a new customer. The format must never change.
@@ -180,9 +261,13 @@ async fn with_email(api: &Api, order: &Order, email: &str) -> Result<Vec<i64>, F
     if has_company_flag {
         rows.retain(|row| row.get("is_company").and_then(Json::as_bool) == Some(is_company));
     }
-    if is_company || !has_company_flag {
-        let name = normalized(&customer_name(order));
-        rows.retain(|row| row.text("name").is_some_and(|own| normalized(own) == name));
+
+    // One word more makes another company, whereas a person may leave out their middle name.
+    let name = customer_name(order);
+    if is_company {
+        rows.retain(|row| row.text("name").map(normalized) == Some(normalized(&name)));
+    } else if buyer_name(order).is_some() || !has_company_flag {
+        rows.retain(|row| row.text("name").is_some_and(|own| is_same_name(own, &name)));
     }
     Ok(ids(&rows))
 }
@@ -320,6 +405,22 @@ fn vat_key(order: &Order) -> Option<String> {
     vat_number(order)
         .map(compact)
         .filter(|number| number.chars().filter(char::is_ascii_digit).count() >= MIN_VAT_DIGITS)
+}
+
+/// The buyer's name, if the order states one. The recipient of its goods may be somebody else.
+fn buyer_name(order: &Order) -> Option<String> {
+    let mut names = Vec::new();
+    if let Some(customer) = &order.customer {
+        names.extend([&customer.name, &customer.first_name, &customer.last_name]);
+        names.extend(customer.business.as_ref().map(|business| &business.name));
+    }
+    if let Some(address) = &order.billing_address {
+        names.extend([&address.company, &address.first_name, &address.last_name]);
+    }
+
+    let mut stated = names.into_iter().flatten();
+    let has_name = stated.any(|name| non_blank(name).is_some());
+    has_name.then(|| customer_name(order))
 }
 
 fn email(order: &Order) -> Option<String> {

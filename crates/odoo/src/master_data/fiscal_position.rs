@@ -1,32 +1,62 @@
-//! The fiscal position of a tax-free order. It selects the revenue accounts, and Odoo does not apply
-//! the one for exports by itself.
+//! The fiscal position of a sale, which selects its revenue accounts and the legal note on its
+//! invoice.
+//!
+//! Odoo chooses a position by the customer, and not by what the shop has charged. A company in
+//! Austria pays 19 % in a German shop, and Odoo would book that as a tax-free supply. Nor does Odoo
+//! apply the position for exports by itself. So the sale gets the position that its taxes belong to.
 
 use std::collections::BTreeSet;
 
 use connector::Failure;
-use connector::erp::line_taxes::{EXPORT, INTRA_EU};
 use connector::erp::options::Named;
-use connector::erp::tax::{self, TaxResolver};
-use model::order::{Order, OrderLine};
-use serde_json::json;
+use connector::erp::tax::{self, Tax};
+use model::order::Order;
+use model::tax::country;
+use serde_json::{Value, json};
 
 use super::catalogue::Catalogue;
+use super::company;
 use crate::record::ids;
 use crate::session::Session;
 
-/// The only fiscal position with the tax of an export or an intra-EU supply. `None` leaves the choice
-/// to Odoo.
+const FISCAL_POSITION: &str = "account.fiscal.position";
+
+/// The position that fits the taxes of an order. `None` leaves the choice to Odoo.
 pub(crate) async fn of_order(session: &Session<'_>, order: &Order) -> Result<Option<i64>, Failure> {
-    let Some(line) = order.items.iter().find(|line| is_exempt(line)) else {
-        return Ok(None);
+    let catalogue = Catalogue::fetch(&session.api).await?;
+
+    // A line whose tax cannot be found is reported when that line is mapped.
+    let taxes: Vec<&Tax> = {
+        let resolver = catalogue.resolver(order, session.options);
+        let of_lines = order.items.iter().map(|line| resolver.of_line(line));
+        of_lines.flat_map(Result::unwrap_or_default).collect()
     };
 
-    let catalogue = Catalogue::fetch(&session.api).await?;
-    let resolver = TaxResolver::new(order, &catalogue.taxes, &session.options.sales.taxes);
-    match resolver.of_line(line)?.as_slice() {
-        [tax] => of_tax(session, tax.id).await,
+    let tax_ids: BTreeSet<i64> = taxes.iter().map(|tax| tax.id).collect();
+    let positions = with_taxes(session, &tax_ids).await?;
+    let charges_tax = taxes.iter().any(|tax| !tax.rate.is_zero());
+    if !positions.is_empty() || !charges_tax {
+        return Ok(only(&positions));
+    }
+
+    // Before Odoo 19, the domestic taxes belong to no position. At home Odoo finds the domestic
+    // position by itself.
+    let Some(destination) = country(order) else {
+        return Ok(None);
+    };
+    let company = company::read(session).await?;
+    match company.text("country_code") {
+        Some(home) if home != destination => domestic(session, home).await,
         _ => Ok(None),
     }
+}
+
+/// The only position that has all of these taxes.
+pub(crate) async fn of_taxes(
+    session: &Session<'_>,
+    tax_ids: &BTreeSet<i64>,
+) -> Result<Option<i64>, Failure> {
+    Ok(only(&with_taxes(session, tax_ids).await?))
 }
 
 /// Names the chosen taxes of tax-free orders that lead to no fiscal position.
@@ -40,7 +70,7 @@ pub(crate) async fn advice(session: &Session<'_>) -> Result<Vec<String>, Failure
 
     let mut advice = Vec::new();
     for id in exempt_taxes {
-        if of_tax(session, id).await?.is_none() {
+        if of_taxes(session, &BTreeSet::from([id])).await?.is_none() {
             advice.push(format!(
                 "assign the tax with the id {id} to exactly one fiscal position; otherwise its \
                  tax-free orders may be booked as domestic revenue"
@@ -50,22 +80,29 @@ pub(crate) async fn advice(session: &Session<'_>) -> Result<Vec<String>, Failure
     Ok(advice)
 }
 
-fn is_exempt(line: &OrderLine) -> bool {
-    line.taxes
+async fn with_taxes(session: &Session<'_>, tax_ids: &BTreeSet<i64>) -> Result<Vec<i64>, Failure> {
+    if tax_ids.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let domain: Value = tax_ids
         .iter()
-        .any(|tax| matches!(tax.category.as_deref(), Some(EXPORT | INTRA_EU)))
+        .map(|id| json!(["tax_ids", "in", [id]]))
+        .collect();
+    let found = session.api.search(FISCAL_POSITION, domain, &["id"]).await?;
+    Ok(ids(&found))
 }
 
-async fn of_tax(session: &Session<'_>, tax_id: i64) -> Result<Option<i64>, Failure> {
-    let domain = json!([["tax_ids", "in", [tax_id]]]);
-    let found = session
-        .api
-        .search("account.fiscal.position", domain, &["id"])
-        .await?;
+/// The only position that Odoo applies to customers in the company's own country.
+async fn domestic(session: &Session<'_>, home: &str) -> Result<Option<i64>, Failure> {
+    let domain = json!([["country_id.code", "=", home], ["auto_apply", "=", true]]);
+    let found = session.api.search(FISCAL_POSITION, domain, &["id"]).await?;
+    Ok(only(&ids(&found)))
+}
 
-    let is_unique = found.len() == 1;
-    if !is_unique {
-        return Ok(None);
+fn only(positions: &[i64]) -> Option<i64> {
+    match positions {
+        [only] => Some(*only),
+        _ => None,
     }
-    Ok(ids(&found).pop())
 }

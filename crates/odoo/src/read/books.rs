@@ -9,17 +9,19 @@ use model::ledger::DocumentKind;
 use model::sale::{DocumentOrigin, NextInvoice, SaleBooks, Undelivered};
 use rust_decimal::Decimal;
 
-use super::documents::Document;
+use super::documents::OdooDocument;
 use super::goods::{Transfers, has_product, is_invoiced_on_delivery, is_service};
 use super::head::{currency_digits, customer_in, erp_id};
+use crate::options::Options;
 use crate::record::{Price, figure, is_draft, is_set, state};
 
 /// The books of a sale that has these documents.
 pub(super) fn of(
     sale: &Json,
     transfers: &Transfers<'_>,
-    documents: &[Document],
+    documents: &[OdooDocument],
     has_unlinked_invoice: bool,
+    options: &Options,
 ) -> SaleBooks {
     let invoicing = Invoicing {
         sale,
@@ -43,7 +45,7 @@ pub(super) fn of(
 
     SaleBooks {
         total: figure(sale, "amount_total"),
-        documents: documents.iter().map(Document::summary).collect(),
+        documents: documents.iter().map(|one| one.summary(options)).collect(),
         to_invoice,
         reversed,
         invoiced_on_release,
@@ -58,7 +60,7 @@ struct Invoicing<'a> {
     sale: &'a Json,
     transfers: &'a Transfers<'a>,
     /// Without the cancelled ones.
-    documents: Vec<&'a Document>,
+    documents: Vec<&'a OdooDocument>,
 }
 
 impl<'a> Invoicing<'a> {
@@ -201,7 +203,7 @@ impl<'a> Invoicing<'a> {
         qty * price.discounted() * with_tax.unwrap_or(Decimal::ONE)
     }
 
-    fn invoices(&self) -> impl Iterator<Item = &'a Document> {
+    fn invoices(&self) -> impl Iterator<Item = &'a OdooDocument> {
         let documents = self.documents.iter().copied();
         documents.filter(|document| document.kind == DocumentKind::Invoice)
     }

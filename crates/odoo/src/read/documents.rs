@@ -1,26 +1,32 @@
 //! Odoo's invoices and credit notes, with their rows, and the share of each that belongs to a sale.
 //! No I/O, and independent of the ledger.
 
+use std::collections::{BTreeSet, HashMap};
+
 use chrono::NaiveDate;
 use connector::erp::value::{id, records, text};
 use model::json::Json;
 use model::ledger::DocumentKind;
-use model::sale::{DocumentOrigin, DocumentStatus, SaleDocument};
+use model::sale::{Addressee, DocumentOrigin, DocumentStatus, SaleDocument};
+use model::tax::TaxByRate;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 
 use super::domain::Domain;
 use super::external_ids::ExternalIds;
 use super::head::{self, SaleHead, erp_id};
+use super::{details, taxes};
 use crate::external_id::ExternalId;
-use crate::record::{Price, figure, ids, is_set, number_of, state};
+use crate::options::Options;
+use crate::record::{Price, figure, ids, is_set, linked_id, number_of, state};
+use crate::revenue::{Account, Revenue, RevenueProduct, tax_fields};
 
 pub(super) const INVOICE: &str = "out_invoice";
 pub(super) const CREDIT_NOTE: &str = "out_refund";
 
 /// An invoice or a credit note, as far as it belongs to one sale.
 #[derive(Clone, Debug)]
-pub(crate) struct Document {
+pub(crate) struct OdooDocument {
     pub(crate) id: i64,
     pub(crate) kind: DocumentKind,
     pub(crate) origin: DocumentOrigin,
@@ -36,7 +42,14 @@ pub(crate) struct Document {
     pub(crate) partner: Option<i64>,
     /// The customer of that contact.
     pub(crate) customer: Option<i64>,
+    pub(crate) addressee: Option<Addressee>,
+    pub(crate) fiscal_position: Option<i64>,
+    /// The country in which the company pays its taxes.
+    pub(crate) seller_country: Option<String>,
+    pub(crate) has_cash_rounding: bool,
     pub(crate) total: Decimal,
+    /// The tax in `total`. `None` if a tax is no percentage.
+    pub(crate) taxes: Option<TaxByRate>,
     /// The total with the shares of the other sales.
     pub(crate) whole_total: Decimal,
     /// The numbers of the sales that it was made for.
@@ -45,8 +58,9 @@ pub(crate) struct Document {
 }
 
 /// A row of a document that charges or credits something. Sections and notes are none.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct DocumentRow {
+    pub(crate) id: i64,
     /// The sale's lines whose invoiced quantity it changes.
     pub(crate) sale_lines: Vec<i64>,
     /// Whether it charges or deducts a down payment.
@@ -55,9 +69,19 @@ pub(crate) struct DocumentRow {
     pub(crate) price: Price,
     /// Including tax.
     pub(crate) total: Decimal,
+    pub(crate) revenue: Revenue,
+    /// Where today's settings put the row's revenue, if it is misplaced and they mend that.
+    pub(crate) better_place: Option<RevenuePlace>,
 }
 
-impl Document {
+/// A revenue account, and the fiscal position under which Odoo chooses it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RevenuePlace {
+    pub(crate) account: i64,
+    pub(crate) fiscal_position: Option<i64>,
+}
+
+impl OdooDocument {
     /// 1 if it charges the customer, and -1 if it credits.
     pub(crate) fn sign(&self) -> Decimal {
         match self.kind {
@@ -87,8 +111,20 @@ impl Document {
         self.rows_of(sale_line).map(|row| row.qty).sum()
     }
 
-    /// The document without Odoo's own details.
-    pub(super) fn summary(&self) -> SaleDocument {
+    /// Whether it is a draft that Odoo has made from the sale alone, and that was never posted.
+    pub(super) fn is_new_draft_of_sale(&self) -> bool {
+        let is_new_draft = self.status == DocumentStatus::Draft && !self.was_posted;
+        is_new_draft && self.origin == DocumentOrigin::Sale && !self.is_collective
+    }
+
+    /// The ids of the taxes on its rows.
+    pub(crate) fn tax_ids(&self) -> BTreeSet<i64> {
+        let of_rows = self.rows.iter().flat_map(|row| &row.price.taxes);
+        of_rows.copied().collect()
+    }
+
+    /// The document in the model's terms.
+    pub(super) fn summary(&self, options: &Options) -> SaleDocument {
         SaleDocument {
             id: erp_id(self.id),
             kind: self.kind,
@@ -99,6 +135,8 @@ impl Document {
             is_collective: self.is_collective,
             day: self.day,
             total: self.total,
+            taxes: self.taxes.clone(),
+            details: details::of(self, options),
         }
     }
 }
@@ -106,17 +144,22 @@ impl Document {
 /// The fields to read of a document.
 pub(super) fn fields() -> Value {
     let row = json!({
-        "display_type": {}, "quantity": {}, "price_unit": {}, "discount": {}, "tax_ids": {},
-        "price_total": {},
+        "display_type": {}, "quantity": {}, "price_unit": {}, "discount": {},
+        "price_subtotal": {}, "price_total": {}, "tax_ids": {"fields": tax_fields()},
+        "product_id": {"fields": RevenueProduct::nested_fields()},
+        "account_id": {"fields": Account::nested_fields()},
         "sale_line_ids": {"fields": {"order_id": {}, "is_downpayment": {}}},
     });
 
     json!({
         "name": {}, "ref": {}, "move_type": {}, "state": {}, "payment_state": {},
-        "posted_before": {}, "invoice_date": {}, "amount_total": {}, "partner_id": {},
-        "commercial_partner_id": {}, "invoice_origin": {},
+        "posted_before": {}, "invoice_date": {}, "amount_total": {}, "invoice_origin": {},
+        "partner_id": {"fields": {"name": {}}},
+        "commercial_partner_id": {"fields": {"name": {}, "is_company": {}, "vat": {}}},
+        "fiscal_position_id": {}, "country_code": {}, "invoice_cash_rounding_id": {},
         "reversed_entry_id": {"fields": {"invoice_origin": {}}},
         "invoice_line_ids": {"fields": row},
+        "line_ids": {"fields": taxes::item_fields()},
     })
 }
 
@@ -160,6 +203,8 @@ pub(super) struct DocumentRecords {
     pub(super) records: Vec<Json>,
     /// Those of the credit notes. The service gives an invoice none.
     pub(super) external_ids: ExternalIds,
+    /// The [better places](DocumentRow::better_place), by the id of their row.
+    pub(super) better_places: HashMap<i64, RevenuePlace>,
 }
 
 impl DocumentRecords {
@@ -172,7 +217,7 @@ impl DocumentRecords {
     }
 
     /// The documents of one sale, oldest first. Drafts and cancelled ones are included.
-    pub(super) fn of(&self, sale: &SaleHead, tenant: &str) -> Vec<Document> {
+    pub(super) fn of(&self, sale: &SaleHead, tenant: &str) -> Vec<OdooDocument> {
         self.records
             .iter()
             .filter_map(|record| self.share_of(record, sale, tenant))
@@ -186,7 +231,7 @@ impl DocumentRecords {
             let stands =
                 state(record) != "cancel" && record.text("payment_state") != Some("reversed");
             let is_linked = rows(record).any(|row| sale_of(row).is_some());
-            let is_of_customer = sale.has_customer(id(record, &["commercial_partner_id"]));
+            let is_of_customer = sale.has_customer(linked_id(record, "commercial_partner_id"));
             let names_sale = record.text("invoice_origin") == Some(&sale.number)
                 || record
                     .text("ref")
@@ -197,7 +242,7 @@ impl DocumentRecords {
     }
 
     /// The part of a document that belongs to `sale`, unless it is only for other sales.
-    fn share_of(&self, record: &Json, sale: &SaleHead, tenant: &str) -> Option<Document> {
+    fn share_of(&self, record: &Json, sale: &SaleHead, tenant: &str) -> Option<OdooDocument> {
         let document_id = id(record, &["id"])?;
 
         // In a document for several sales, the rows without a link count for the first of them.
@@ -206,10 +251,10 @@ impl DocumentRecords {
             None if is_made_for(record, sale) => sale.id,
             None => return None,
         };
-        let own_rows: Vec<DocumentRow> = rows(record)
+        let own_records: Vec<&Json> = rows(record)
             .filter(|row| sale_of(row).unwrap_or(first_sale) == sale.id)
-            .map(document_row)
             .collect();
+        let own_rows: Vec<DocumentRow> = own_records.iter().map(|row| self.row(row)).collect();
 
         let is_collective = own_rows.len() < rows(record).count();
         if is_collective && own_rows.is_empty() {
@@ -217,14 +262,15 @@ impl DocumentRecords {
         }
 
         let whole_total = figure(record, "amount_total");
-        let total = if is_collective {
-            own_rows.iter().map(|row| row.total).sum()
+        let (total, taxes) = if is_collective {
+            let total = own_rows.iter().map(|row| row.total).sum();
+            (total, taxes::of_rows(&own_records, sale.digits))
         } else {
-            whole_total
+            (whole_total, taxes::of_document(record, is_invoice(record)))
         };
 
         let external_id = self.external_ids.of(document_id);
-        Some(Document {
+        Some(OdooDocument {
             id: document_id,
             kind: if is_invoice(record) {
                 DocumentKind::Invoice
@@ -241,13 +287,34 @@ impl DocumentRecords {
             was_posted: is_set(record, "posted_before"),
             is_collective,
             day: record.text("invoice_date").and_then(|day| day.parse().ok()),
-            partner: id(record, &["partner_id"]),
-            customer: id(record, &["commercial_partner_id"]),
+            partner: linked_id(record, "partner_id"),
+            customer: linked_id(record, "commercial_partner_id"),
+            addressee: details::addressee(record),
+            fiscal_position: linked_id(record, "fiscal_position_id"),
+            seller_country: record.text("country_code").map(str::to_owned),
+            has_cash_rounding: linked_id(record, "invoice_cash_rounding_id").is_some(),
             total,
+            taxes,
             whole_total,
             sale_numbers: sale_numbers(record).map(str::to_owned).collect(),
             rows: own_rows,
         })
+    }
+
+    fn row(&self, row: &Json) -> DocumentRow {
+        let row_id = id(row, &["id"]).unwrap_or_default();
+        let sale_lines = records(row, "sale_line_ids");
+
+        DocumentRow {
+            id: row_id,
+            sale_lines: ids(sale_lines),
+            is_down_payment: sale_lines.iter().any(|line| is_set(line, "is_downpayment")),
+            qty: figure(row, "quantity"),
+            price: Price::of(row),
+            total: figure(row, "price_total"),
+            revenue: Revenue::of(row),
+            better_place: self.better_places.get(&row_id).copied(),
+        }
     }
 }
 
@@ -319,16 +386,4 @@ fn rows(document: &Json) -> impl Iterator<Item = &Json> {
 /// The id of the sale to which a row is linked.
 fn sale_of(row: &Json) -> Option<i64> {
     id(records(row, "sale_line_ids").first()?, &["order_id"])
-}
-
-fn document_row(row: &Json) -> DocumentRow {
-    let sale_lines = records(row, "sale_line_ids");
-
-    DocumentRow {
-        sale_lines: ids(sale_lines),
-        is_down_payment: sale_lines.iter().any(|line| is_set(line, "is_downpayment")),
-        qty: figure(row, "quantity"),
-        price: Price::of(row),
-        total: figure(row, "price_total"),
-    }
 }

@@ -36,6 +36,59 @@ impl Domain {
     }
 }
 
+/// Whether Odoo would find a record that has its linked records nested in it. This knows only the
+/// operators that the reader uses.
+#[cfg(test)]
+pub(super) fn finds(domain: &Value, record: &Value) -> bool {
+    // Read from its end, a domain has the results of both conditions ready at each operator.
+    let mut results = Vec::new();
+    for term in domain.as_array().expect("a domain is a list").iter().rev() {
+        let result = match term.as_str() {
+            Some(operator) => {
+                let both = results.split_off(results.len() - 2);
+                match operator {
+                    "&" => !both.contains(&false),
+                    _ => both.contains(&true),
+                }
+            }
+            None => holds(term, record),
+        };
+        results.push(result);
+    }
+    !results.contains(&false)
+}
+
+#[cfg(test)]
+fn holds(condition: &Value, record: &Value) -> bool {
+    let path = condition[0].as_str().expect("a condition has a field");
+    let field = path.split('.').fold(record, |linked, name| &linked[name]);
+    let wanted = &condition[2];
+
+    // Odoo compares a linked record by its id, and an empty field with `false`.
+    let empty = json!(false);
+    let found = match field {
+        Value::Null => &empty,
+        Value::Object(linked) => &linked["id"],
+        _ => field,
+    };
+
+    match condition[1].as_str() {
+        Some("=") => found == wanted,
+        Some("!=") => found != wanted,
+        Some(">") => found.as_i64() > wanted.as_i64(),
+        Some(">=") => found.as_str() >= wanted.as_str(),
+        Some("in" | "child_of") => wanted.as_array().is_some_and(|all| all.contains(found)),
+        Some("like") => found
+            .as_str()
+            .zip(wanted.as_str())
+            .is_some_and(|(text, part)| text.contains(part)),
+        Some("any") => found
+            .as_array()
+            .is_some_and(|all| all.iter().any(|linked| finds(wanted, linked))),
+        other => panic!("{other:?} is not known here"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -217,6 +217,7 @@ impl<'a> Transfers<'a> {
             name: text(line, &["product_id", "name"]).map(str::to_owned),
             qty,
             unit_sizes,
+            is_in_ordered_unit: false,
             is_service: is_service(line),
             // What the warehouse adds to a parcel gets a line without a price, but also without a
             // quantity. That is not a gift.

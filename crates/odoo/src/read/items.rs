@@ -14,7 +14,7 @@ use model::sale::{MoneyOrigin, MoneyStatus};
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 
-use super::documents::{self, CREDIT_NOTE, Document, INVOICE};
+use super::documents::{self, CREDIT_NOTE, INVOICE, OdooDocument};
 use super::domain::Domain;
 use super::external_ids::ExternalIds;
 use super::head::{self, SaleHead, contact_fields, customer_in};
@@ -455,7 +455,7 @@ pub(super) fn payment_fields() -> Value {
 }
 
 /// Finds the journal items of these documents, and the money that may concern these sales.
-pub(super) fn domain(sales: &[SaleHead], documents: &[Document]) -> Domain {
+pub(super) fn domain(sales: &[SaleHead], documents: &[OdooDocument]) -> Domain {
     let document_ids: BTreeSet<i64> = documents.iter().map(|document| document.id).collect();
     let of_documents = Domain::of("move_id", "in", &document_ids);
     let is_posted = Domain::of("parent_state", "=", "posted");

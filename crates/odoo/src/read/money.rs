@@ -12,7 +12,7 @@ use model::sale::{
 };
 use rust_decimal::Decimal;
 
-use super::documents::Document;
+use super::documents::OdooDocument;
 use super::head::{SaleHead, erp_id};
 use super::items::{Counterpart, Item, ItemKind, Match, MoneyRecords};
 
@@ -20,7 +20,7 @@ use super::items::{Counterpart, Item, ItemKind, Match, MoneyRecords};
 pub(super) struct MoneyOfSale<'a> {
     records: &'a MoneyRecords,
     sale: &'a SaleHead,
-    documents: &'a [Document],
+    documents: &'a [OdooDocument],
     /// All items except those of documents, oldest first.
     money: Vec<Money<'a>>,
 }
@@ -61,7 +61,7 @@ impl<'a> MoneyOfSale<'a> {
     pub(super) fn new(
         records: &'a MoneyRecords,
         sale: &'a SaleHead,
-        documents: &'a [Document],
+        documents: &'a [OdooDocument],
         tenant: &str,
     ) -> MoneyOfSale<'a> {
         let mut money = Vec::new();
@@ -117,6 +117,7 @@ impl<'a> MoneyOfSale<'a> {
                 .map(|claim| self.unassigned_money(claim))
                 .collect(),
             open_items: self.open_items(),
+            has_all_payments: false,
         }
     }
 
@@ -181,7 +182,8 @@ impl<'a> MoneyOfSale<'a> {
             }
             // An outgoing payment may be registered for a credit note that belongs to no sale.
             ItemKind::PaymentWithoutEntry => {
-                if item.paid_documents.is_empty() || whole < Decimal::ZERO {
+                let may_have_no_sale = item.paid_documents.is_empty() || whole < Decimal::ZERO;
+                if may_have_no_sale && !self.is_registered_for_other_sales(money) {
                     claim.unassigned = whole;
                 }
             }
@@ -283,7 +285,7 @@ impl<'a> MoneyOfSale<'a> {
     ///
     /// An invoice of 100 has 60 for this sale. If a payment of 40 names this sale, the sale lacks
     /// 20 of the remaining 60, and so gets a third of any other payment.
-    fn unnamed_share(&self, document: &Document) -> Decimal {
+    fn unnamed_share(&self, document: &OdooDocument) -> Decimal {
         let mut own_rest = document.total;
         let mut whole_rest = document.whole_total;
 
@@ -311,6 +313,23 @@ impl<'a> MoneyOfSale<'a> {
         });
 
         !paid.is_empty() && pays_only_this_sale && !matches!(money.named, Named::OtherSale(_))
+    }
+
+    /// Whether staff have registered a payment without a journal entry for the documents of other
+    /// sales alone. Such a payment is never matched, so it would stop this sale's payouts for good.
+    fn is_registered_for_other_sales(&self, money: &Money<'_>) -> bool {
+        let paid = &money.item.paid_documents;
+        let pays_only_other_sales = paid.iter().all(|id| self.is_document_of_other_sale(*id));
+
+        !paid.is_empty() && pays_only_other_sales && money.named == Named::NoSale
+    }
+
+    fn is_document_of_other_sale(&self, id: i64) -> bool {
+        let mut sales = self.records.sales.iter();
+        let has_other_sale =
+            sales.any(|sale| sale.id != self.sale.id && sale.invoice_ids.contains(&id));
+
+        has_other_sale && self.document(id).is_none()
     }
 
     fn booking(&self, claim: &Claim<'_>) -> MoneyBooking {
@@ -403,7 +422,7 @@ impl<'a> MoneyOfSale<'a> {
             .filter(|money| money.item.status == MoneyStatus::Posted)
     }
 
-    fn document(&self, id: i64) -> Option<&'a Document> {
+    fn document(&self, id: i64) -> Option<&'a OdooDocument> {
         self.documents.iter().find(|document| document.id == id)
     }
 }

@@ -1,21 +1,23 @@
 //! The requests of the reader. Each of them serves a whole page of sales.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use connector::Failure;
 use connector::erp::value::{id, records};
 use model::json::Json;
 use serde_json::{Value, json};
 
-use super::documents::{self, Document, DocumentRecords};
+use super::documents::{self, DocumentRecords, OdooDocument, RevenuePlace};
 use super::domain::Domain;
 use super::external_ids::ExternalIds;
 use super::goods::{self, LineDetails};
 use super::head::{self, SaleHead};
 use super::items::{self, Item, MoneyRecords};
 use crate::external_id::ExternalId;
+use crate::master_data::fiscal_position;
 use crate::master_data::units::Units;
 use crate::record::{DOCUMENT, JOURNAL_ITEM, PAYMENT, PICKING, SALE, SALE_LINE, ids};
+use crate::revenue::Chart;
 use crate::session::Session;
 use crate::{lookup, rights};
 
@@ -96,12 +98,53 @@ pub(super) async fn documents(
     add_external_ids(session, DOCUMENT, credit_notes, &mut found.external_ids).await
 }
 
+/// The places that today's settings give the misplaced revenue of these drafts, by the id of its
+/// row. Revenue that they would misplace again has none. Without misplaced revenue this asks nothing.
+pub(super) async fn better_places(
+    session: &Session<'_>,
+    drafts: &[OdooDocument],
+) -> Result<HashMap<i64, RevenuePlace>, Failure> {
+    let mut misplaced = Vec::new();
+    for draft in drafts {
+        for row in &draft.rows {
+            if row.misplaced(session.options).is_some() {
+                misplaced.push((draft, row));
+            }
+        }
+    }
+
+    let mut places = HashMap::new();
+    if misplaced.is_empty() {
+        return Ok(places);
+    }
+
+    let mut chart = Chart::fetch(session).await?;
+    for (draft, row) in misplaced {
+        let (Some(product), Some(rates)) = (&row.revenue.product, &row.revenue.rates) else {
+            continue;
+        };
+
+        let of_taxes = fiscal_position::of_taxes(session, &draft.tax_ids()).await?;
+        let position = of_taxes.or(draft.fiscal_position);
+        if let Some(account) = chart.account_for_line(product, rates, position).await?
+            && chart.misplacing(account, rates).is_none()
+        {
+            let place = RevenuePlace {
+                account,
+                fiscal_position: position,
+            };
+            places.insert(row.id, place);
+        }
+    }
+    Ok(places)
+}
+
 /// Reads the money of these sales, or returns `None` if the API user may not see all of it. Of the
 /// records that were `known` before, only the external ids are kept.
 pub(super) async fn money(
     session: &Session<'_>,
     sales: &mut [SaleHead],
-    documents: &[Document],
+    documents: &[OdooDocument],
     known: MoneyRecords,
 ) -> Result<Option<MoneyRecords>, Failure> {
     // Odoo shows a sales user only the journal items of invoices, and raises no error.
@@ -130,7 +173,7 @@ pub(crate) async fn is_accountant(session: &Session<'_>) -> Result<bool, Failure
 async fn read_money(
     session: &Session<'_>,
     sales: &mut [SaleHead],
-    documents: &[Document],
+    documents: &[OdooDocument],
     external_ids: ExternalIds,
 ) -> Result<MoneyRecords, Failure> {
     let mut found = MoneyRecords {
@@ -148,8 +191,15 @@ async fn read_money(
     found.sales = sales.to_vec();
     let has_collective_document = documents.iter().any(|document| document.is_collective);
     if has_collective_document || found.has_money_to_assign(session.tenant) {
+        // Odoo computes a sale's documents on each read, so ask only if a payment lists documents.
+        let mut fields = head::fields();
+        let mut all_items = found.items.iter();
+        if all_items.any(|item| !item.paid_documents.is_empty()) {
+            fields["invoice_ids"] = json!({});
+        }
+
         let domain = found.domain_of_other_sales();
-        let others = search(session, SALE, domain, head::fields()).await?;
+        let others = search(session, SALE, domain, fields).await?;
         let options = &session.options.sales;
         found
             .sales
@@ -161,7 +211,7 @@ async fn read_money(
 async fn read_items(
     session: &Session<'_>,
     sales: &[SaleHead],
-    documents: &[Document],
+    documents: &[OdooDocument],
     found: &mut MoneyRecords,
 ) -> Result<(), Failure> {
     let mut all = journal_items(session, items::domain(sales, documents)).await?;
@@ -204,23 +254,12 @@ async fn add_external_ids(
     Ok(())
 }
 
-/// Reads records with those that they link to, in one transaction, oldest first.
 async fn search(
     session: &Session<'_>,
     model: &str,
     domain: Domain,
     fields: Value,
 ) -> Result<Vec<Json>, Failure> {
-    let query = json!({"domain": domain.into_json(), "specification": fields, "order": "id"});
-    let reply = session
-        .api
-        .call_read_only(model, "web_search_read", &query)
-        .await?;
-
-    match reply.done(model)?.get("records").and_then(Json::as_array) {
-        Some(found) => Ok(found.to_vec()),
-        None => Err(Failure::NotDelivered(format!(
-            "the ERP's response is not a list of {model}"
-        ))),
-    }
+    let api = &session.api;
+    api.search_nested(model, domain.into_json(), fields).await
 }

@@ -3,17 +3,21 @@
 //! The sale S00001 is for the order 1045 of the customer 7, and has one line: ten mugs for 100. The
 //! same customer also has the older sale S00002. Everything happens in March.
 
+use connector::erp::options::GatewayOptions;
 use connector::erp::sale_options::SaleOptions;
 use model::json::{self, Json};
 use model::sale::{
-    DocumentOrigin, MoneyOrigin, MoneyStatus, Sale, SaleBooks, SaleMoney, Undelivered,
+    Addressee, DocumentDetails, DocumentOrigin, MoneyOrigin, MoneyStatus, Sale, SaleBooks,
+    SaleMoney, Undelivered,
 };
 use serde_json::{Value, json};
 
 use super::Page;
+use super::domain::finds;
 use super::head::SaleHead;
-use super::items::{Item, MoneyRecords};
+use super::items::{self, Item, MoneyRecords};
 use crate::external_id::ExternalId;
+use crate::options::Options;
 
 const TENANT: &str = "acme";
 const EUR: i64 = 1;
@@ -28,6 +32,8 @@ struct Odoo {
     payments: Vec<Value>,
     /// Of documents and payments, whose ids differ here.
     external_ids: Vec<(i64, String)>,
+    /// The options of the connection.
+    options: Value,
 }
 
 fn exact(value: &Value) -> Json {
@@ -68,6 +74,7 @@ impl Odoo {
             items: Vec::new(),
             payments: Vec::new(),
             external_ids: Vec::new(),
+            options: json!({"database": "odoo", "skus": {"rounding": "ROUNDING"}}),
         }
     }
 
@@ -193,7 +200,8 @@ impl Odoo {
         let names = self.external_ids.clone();
         page.documents.external_ids.0.extend(names);
 
-        page.translate(&heads[id - 1], &records[id - 1], TENANT)
+        let options = Options::read(&self.options.to_string()).unwrap();
+        page.translate(&heads[id - 1], &records[id - 1], TENANT, &options)
             .sale
     }
 
@@ -217,6 +225,164 @@ impl Odoo {
 fn join<T: ToString>(values: impl Iterator<Item = T>) -> String {
     let texts: Vec<String> = values.map(|value| value.to_string()).collect();
     texts.join(" ")
+}
+
+fn percent(rate: i64) -> Value {
+    json!({"id": 100 + rate, "amount": rate, "amount_type": "percent", "type_tax_use": "sale"})
+}
+
+/// The tax of a sale's first document, as `rate: amount`.
+fn tax_of(odoo: &Odoo, sale: usize) -> Option<String> {
+    let books = odoo.read(sale).books.unwrap();
+    let taxes = books.documents[0].taxes.as_ref()?;
+    let entries = taxes.iter();
+    Some(join(entries.map(|(rate, amount)| {
+        format!("{rate}: {}", amount.normalize())
+    })))
+}
+
+/// Odoo with a draft invoice of one row: a product that has 19 % by default, on an account.
+fn with_draft(code: &str, rates: &[i64], rates_of_account: &[i64]) -> Odoo {
+    let taxes = |rates: &[i64]| -> Value { rates.iter().copied().map(percent).collect() };
+
+    let mut row = mugs(1, 10);
+    row["tax_ids"] = taxes(rates);
+    row["product_id"] = json!({"product_tmpl_id": 1, "default_code": code, "taxes_id": [119]});
+    row["account_id"] =
+        json!({"id": 1, "display_name": "8400", "tax_ids": taxes(rates_of_account)});
+
+    let mut odoo = Odoo::new();
+    odoo.document("out_invoice", "S00001", &[row]);
+    odoo.documents[0]["state"] = json!("draft");
+    odoo
+}
+
+fn details(odoo: &Odoo) -> DocumentDetails {
+    odoo.books().documents[0].details.clone()
+}
+
+#[test]
+fn a_document_has_the_tax_that_it_books() {
+    for (move_type, sign) in [("out_invoice", -1), ("out_refund", 1)] {
+        let mut odoo = Odoo::new();
+        odoo.document(move_type, "S00001", &[mugs(1, 10)]);
+        odoo.documents[0]["line_ids"] = json!([
+            {"amount_currency": sign * 80, "tax_line_id": false},
+            {"amount_currency": sign * 2, "tax_line_id": percent(7)},
+            {"amount_currency": sign * 9, "tax_line_id": percent(9)},
+            {"amount_currency": sign * 9, "tax_line_id": percent(9)},
+        ]);
+        assert_eq!(tax_of(&odoo, 1).as_deref(), Some("7: 2 9: 18"));
+
+        odoo.documents[0]["line_ids"][1]["tax_line_id"]["amount_type"] = json!("fixed");
+        assert_eq!(tax_of(&odoo, 1), None);
+    }
+}
+
+#[test]
+fn each_sale_has_the_tax_of_its_own_rows_in_a_collective_invoice() {
+    let group =
+        json!({"id": 1, "amount_type": "group", "children_tax_ids": [percent(5), percent(20)]});
+    let mut rows = [mugs(1, 10), mugs(2, 4)];
+    rows[0]["tax_ids"] = json!([group]);
+    rows[0]["price_subtotal"] = json!(80);
+    rows[1]["tax_ids"] = json!([percent(25)]);
+    rows[1]["price_subtotal"] = json!(32);
+
+    let mut odoo = Odoo::new();
+    odoo.document("out_invoice", "S00001, S00002", &rows);
+
+    assert_eq!(tax_of(&odoo, 1).as_deref(), Some("5: 4 20: 16"));
+    assert_eq!(tax_of(&odoo, 2).as_deref(), Some("25: 8"));
+}
+
+#[test]
+fn a_draft_names_its_customer_and_a_child_contact() {
+    let mut odoo = with_draft("MUG", &[19], &[]);
+    let customer = json!({"id": 7, "name": "Anna Erste", "is_company": false, "vat": false});
+    odoo.documents[0]["commercial_partner_id"] = customer.clone();
+
+    for (partner, contact) in [
+        (customer, None),
+        (json!({"id": 8, "name": false}), None),
+        (json!({"id": 9, "name": "Bernd"}), Some("Bernd")),
+    ] {
+        odoo.documents[0]["partner_id"] = partner;
+
+        let expected = Addressee {
+            name: "Anna Erste".to_owned(),
+            contact: contact.map(str::to_owned),
+            ..Addressee::default()
+        };
+        assert_eq!(details(&odoo).addressee, Some(expected));
+    }
+}
+
+#[test]
+fn a_taxable_row_needs_a_tax_unless_the_seller_charges_none() {
+    let is_untaxed = |odoo: &Odoo| details(odoo).untaxed.is_some();
+
+    assert!(is_untaxed(&with_draft("MUG", &[], &[])));
+    assert!(!is_untaxed(&with_draft("MUG", &[0], &[])));
+    assert!(!is_untaxed(&with_draft("ROUNDING", &[], &[])));
+
+    let mut not_taxable = with_draft("MUG", &[], &[]);
+    not_taxable.documents[0]["invoice_line_ids"][0]["product_id"]["taxes_id"] = json!([]);
+    assert!(!is_untaxed(&not_taxable));
+
+    let mut small_business = with_draft("MUG", &[], &[]);
+    small_business.options["sellerChargesNoTax"] = json!(true);
+    assert!(!is_untaxed(&small_business));
+}
+
+#[test]
+fn revenue_is_misplaced_on_the_account_of_another_rate_unless_that_is_accepted() {
+    for (rates, of_account, accepted, expected) in [
+        (&[7][..], &[19][..], "0", "7"),
+        (&[0], &[19], "7", "0"),
+        (&[7], &[19], "7.0", ""),
+        (&[19], &[19], "0", ""),
+        (&[7], &[7, 19], "0", ""),
+        (&[7], &[], "0", ""),
+        (&[], &[19], "7", ""),
+    ] {
+        let mut odoo = with_draft("SHIPPING", rates, of_account);
+        odoo.options["acceptRevenueAccounts"] = json!([accepted]);
+
+        let misplaced = details(&odoo).misplaced;
+        let found = join(misplaced.iter().map(|row| row.rate));
+        assert_eq!(found, expected, "{rates:?} on {of_account:?}");
+    }
+}
+
+#[test]
+fn a_posted_invoice_is_not_checked_again() {
+    let mut odoo = with_draft("SHIPPING", &[7], &[19]);
+    odoo.documents[0]["state"] = json!("posted");
+
+    assert_eq!(details(&odoo), DocumentDetails::default());
+}
+
+/// Such an entry debits revenue and credits a tax account, which has the type of a clearing account.
+#[test]
+fn the_entry_for_a_tax_that_is_due_on_payment_is_no_outgoing_money() {
+    let credit =
+        json!({"credit": 19, "account_id": {"id": 2, "account_type": "liability_current"}});
+    let mut item = json!({
+        "debit": 100, "date": "2026-03-12", "parent_state": "posted", "partner_id": 7,
+        "account_id": {"id": 1, "account_type": "income"},
+        "move_id": {"id": 1, "move_type": "entry", "line_ids": [credit]},
+    });
+    let head = SaleHead::of(&exact(&sale(1, "1045", 10)), &SaleOptions::default());
+    let domains = [
+        items::domain(&[head], &[]).into_json(),
+        items::domain_of_all_money(),
+    ];
+
+    assert_eq!(domains.each_ref().map(|one| finds(one, &item)), [true; 2]);
+
+    item["move_id"]["tax_cash_basis_origin_move_id"] = json!(5);
+    assert_eq!(domains.each_ref().map(|one| finds(one, &item)), [false; 2]);
 }
 
 #[test]
@@ -488,6 +654,24 @@ fn a_payment_without_an_entry_belongs_to_the_sale_of_its_invoice() {
     odoo.payment_without_entry(100, "INV/1")["invoice_ids"] = json!([invoice]);
 
     assert_eq!([odoo.amounts(1), odoo.amounts(2)], ["100 | ", " | "]);
+}
+
+#[test]
+fn a_payout_without_an_entry_concerns_only_the_sale_of_its_credit_note() {
+    let mut odoo = Odoo::new();
+    let credit_note = odoo.document("out_refund", "S00001", &[mugs(1, 3)]);
+    odoo.sale["invoice_ids"] = json!([credit_note]);
+    odoo.payment_without_entry(-30, "Reversal")["invoice_ids"] = json!([credit_note]);
+
+    assert_eq!([odoo.amounts(1), odoo.amounts(2)], ["-30 | ", " | "]);
+}
+
+#[test]
+fn a_payout_without_an_entry_for_a_credit_note_of_no_sale_is_unassigned() {
+    let mut odoo = Odoo::new();
+    odoo.payment_without_entry(-30, "Reversal")["invoice_ids"] = json!([99]);
+
+    assert_eq!([odoo.amounts(1), odoo.amounts(2)], [" | -30", " | -30"]);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use connector::erp::options::Named;
 use rust_decimal::Decimal;
 use serde_json::json;
 
-use super::bookkeeping;
+use super::{bookkeeping, revenue_accounts};
 use crate::api::records;
 use crate::master_data::catalogue::Catalogue;
 use crate::master_data::company;
@@ -33,6 +33,7 @@ pub(crate) async fn advice(session: &Session<'_>) -> Result<Vec<String>, Failure
     }
 
     advice.extend(bookkeeping::advice(session).await?);
+    advice.extend(revenue_accounts::advice(session).await?);
 
     let company = company::read(session).await?;
     if company.text("tax_calculation_rounding_method") == Some("round_globally") {
@@ -72,6 +73,11 @@ async fn on_companies(session: &Session<'_>) -> Result<Option<String>, Failure> 
 /// rates that a product or an option has.
 async fn open_choices(session: &Session<'_>) -> Result<Vec<String>, Failure> {
     let mut catalogue = Catalogue::fetch(&session.api).await?;
+    catalogue.taxes.retain(|tax| !tax.is_group());
+    if session.options.seller_charges_no_tax {
+        catalogue.taxes.clear();
+    }
+
     let mut rates: BTreeSet<Decimal> = catalogue.taxes.iter().map(|tax| tax.rate).collect();
     rates.remove(&Decimal::ZERO);
 

@@ -2,10 +2,11 @@
 
 use connector::Failure;
 use connector::erp::bookkeeping::InvoiceWhen;
+use connector::erp::tax::tax_free_scopes;
 use serde_json::json;
 
 use crate::api::{Api, records};
-use crate::master_data::fiscal_position;
+use crate::master_data::{company, fiscal_position};
 use crate::record::{PRODUCT, ids};
 use crate::rights;
 use crate::session::Session;
@@ -63,6 +64,10 @@ pub(super) async fn advice(session: &Session<'_>) -> Result<Vec<String>, Failure
         advice.push(text.to_owned());
     }
 
+    if invoice.is_some() {
+        advice.extend(on_tax_free_orders(session).await?);
+    }
+
     if invoice == Some(InvoiceWhen::Paid)
         && let Some(codes) = invoiced_on_delivery(&session.api, "consu").await?
     {
@@ -81,6 +86,32 @@ pub(super) async fn advice(session: &Session<'_>) -> Result<Vec<String>, Failure
         ));
     }
     Ok(advice)
+}
+
+/// Names the kinds of tax-free order whose invoice would have no known reason.
+async fn on_tax_free_orders(session: &Session<'_>) -> Result<Option<String>, Failure> {
+    let chosen = tax_free_scopes(&session.options.sales.taxes);
+    let is_chosen_for_all = chosen.iter().any(String::is_empty);
+    if is_chosen_for_all || session.options.seller_charges_no_tax {
+        return Ok(None);
+    }
+
+    let company = company::read(session).await?;
+    let missing: Vec<String> = ["EU", "EXPORT"]
+        .into_iter()
+        .chain(company.text("country_code"))
+        .filter(|scope| !chosen.iter().any(|known| known == scope))
+        .map(|scope| format!("--tax {scope}:0=ID"))
+        .collect();
+    if missing.is_empty() {
+        return Ok(None);
+    }
+
+    Ok(Some(format!(
+        "the invoice of a tax-free order stays a draft until its reason is known; if you have such \
+         orders, set {}; if you never charge tax, set --seller-charges-no-tax",
+        missing.join(", ")
+    )))
 }
 
 /// The codes of a few products of this type that have the policy *Delivered quantities*, if there are

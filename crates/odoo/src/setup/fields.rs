@@ -11,21 +11,28 @@ use crate::record::SALE;
 type Fields = &'static [(&'static str, &'static str)];
 
 const REQUIRED: Fields = &[
-    ("account.account", "account_type"),
-    ("account.fiscal.position", "tax_ids"),
+    ("account.account", "account_type tax_ids"),
+    ("account.fiscal.position", "auto_apply country_id tax_ids"),
+    (
+        "account.fiscal.position.account",
+        "account_dest_id account_src_id position_id",
+    ),
     ("account.journal", "outbound_payment_method_line_ids type"),
     (
         "account.move",
-        "amount_residual amount_total amount_untaxed commercial_partner_id currency_id date fiscal_position_id invoice_date \
-         invoice_line_ids invoice_origin journal_id line_ids move_type name narration partner_id payment_state \
-         posted_before ref reversed_entry_id sale_order_count sequence_number state",
+        "amount_residual amount_total amount_untaxed commercial_partner_id country_code currency_id date \
+         fiscal_position_id invoice_cash_rounding_id invoice_date invoice_line_ids invoice_origin \
+         invoice_payment_term_id journal_id line_ids move_type name narration partner_id payment_state \
+         posted_before ref reversed_entry_id sale_order_count sequence_number state \
+         tax_cash_basis_origin_move_id",
     ),
     (
         "account.move.line",
         "account_id account_type amount_currency amount_residual amount_residual_currency balance \
          credit currency_id date debit discount display_type journal_id matched_credit_ids \
-         matched_debit_ids move_id name parent_state partner_id payment_id price_total price_unit \
-         product_id quantity reconciled ref sale_line_ids statement_line_id tax_ids",
+         matched_debit_ids move_id name parent_state partner_id payment_id price_subtotal price_total \
+         price_unit product_id quantity reconciled ref sale_line_ids statement_line_id tax_ids \
+         tax_line_id",
     ),
     (
         "account.partial.reconcile",
@@ -36,16 +43,17 @@ const REQUIRED: Fields = &[
         "amount amount_company_currency_signed currency_id date invoice_ids journal_id memo \
          move_id name partner_id partner_type payment_type state",
     ),
+    ("account.payment.term", "active early_discount"),
     (
         "account.tax",
-        "amount amount_type name price_include type_tax_use",
+        "active amount amount_type children_tax_ids name price_include type_tax_use",
     ),
     ("mail.message", "body message_type model res_id subtype_id"),
     ("product.pricelist", "currency_id name"),
     (
         "product.product",
-        "default_code invoice_policy is_storable name outgoing_qty qty_available sale_ok taxes_id type uom_id \
-         virtual_available",
+        "default_code invoice_policy is_storable name outgoing_qty product_tmpl_id \
+         property_account_income_id qty_available sale_ok taxes_id type uom_id virtual_available",
     ),
     (
         "res.company",
@@ -58,7 +66,7 @@ const REQUIRED: Fields = &[
     (
         "res.partner",
         "city comment commercial_partner_id country_code country_id email email_normalized is_company lang \
-         name parent_id phone ref state_id street street2 type vat zip",
+         name parent_id phone property_payment_term_id ref state_id street street2 type vat zip",
     ),
     (
         "sale.advance.payment.inv",
@@ -68,7 +76,7 @@ const REQUIRED: Fields = &[
         "sale.order",
         "amount_total amount_untaxed client_order_ref company_id currency_id currency_rate date_order delivery_status \
          fiscal_position_id invoice_ids invoice_status locked message_ids name order_line origin partner_id \
-         partner_invoice_id partner_shipping_id picking_ids pricelist_id state",
+         partner_invoice_id partner_shipping_id payment_term_id picking_ids pricelist_id state",
     ),
     (
         "sale.order.line",

@@ -39,11 +39,14 @@ pub(super) async fn check(session: &Session<'_>) -> Result<(), Failure> {
 }
 
 fn of_taxes(options: &Options, catalogue: &Catalogue, company: &Json) -> Vec<String> {
-    let standard_rate = catalogue
+    let standard_tax = catalogue
         .taxes
         .iter()
-        .find(|tax| Some(tax.id) == linked_id(company, "account_sale_tax_id"))
-        .map(|tax| tax.rate);
+        .find(|tax| Some(tax.id) == linked_id(company, "account_sale_tax_id"));
+    let standard_rate = match standard_tax {
+        Some(tax) if !tax.is_group() && !options.seller_charges_no_tax => Some(tax.rate),
+        _ => None,
+    };
     let country = company.text("country_code");
 
     tax::problems(

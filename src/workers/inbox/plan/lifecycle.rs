@@ -3,6 +3,7 @@
 
 use connector::shop::Stage;
 use model::ledger::{Balance, CancelledBy, OrderState};
+use rust_decimal::Decimal;
 use serde_json::json;
 
 use super::changes::CHANGE_ISSUES;
@@ -10,7 +11,7 @@ use super::refunds::PendingRefunds;
 use super::{InboxCommand, InboxPlanner, OurOrder};
 use crate::db::Timestamp;
 use crate::issues::{Issue, IssueCode, IssueState};
-use crate::order::decision;
+use crate::order::{decision, money_issues};
 use crate::store::order::Fulfilment;
 
 /// How the shop has ended an order that is still active here.
@@ -106,11 +107,8 @@ impl InboxPlanner<'_> {
 
         if current.deleted {
             self.check_deleted(ours);
-        } else if current.stage == Stage::Failed && !ours.ledger.awaits_payment() {
-            // The payment has failed, and nothing keeps the goods from shipping.
-            let issue =
-                Issue::new(IssueCode::PaymentFailed).erp_reference(ours.erp_reference.as_deref());
-            self.raise(issue);
+        } else if current.stage == Stage::Failed {
+            self.check_failed_payment(ours);
         }
 
         self.check_declined_cancellation(ours);
@@ -119,6 +117,35 @@ impl InboxPlanner<'_> {
         if !self.expected_balance(ours).is_fully_refunded() {
             self.check_refunded_goods(ours);
         }
+    }
+
+    /// Raises an issue for an order whose payment has failed in the shop, unless the ledger already
+    /// counts that money as missing. A status proves no reversal, so only an operator records one.
+    fn check_failed_payment(&mut self, ours: &OurOrder) {
+        let ledger = &ours.ledger;
+        if ledger.awaits_payment() {
+            return;
+        }
+
+        // After a further payment, the status is in doubt again.
+        let balance = ledger.balance();
+        let is_made_good = balance.is_paid() && balance.unreturned.is_zero();
+        if !ledger.reversals().is_empty() && !is_made_good {
+            return;
+        }
+
+        let issue =
+            Issue::new(IssueCode::PaymentFailed).erp_reference(ours.erp_reference.as_deref());
+        if balance.net_paid() <= Decimal::ZERO {
+            let advice = "The order is still being delivered. Check the payment. To stop the \
+                          goods, cancel the order in the shop.";
+            self.raise(issue.detail(advice));
+            return;
+        }
+
+        let advice = "It is recorded as paid. If the money is still with you, correct the status \
+                      in the shop.";
+        self.raise(money_issues::offering_reversal(issue, advice, ledger));
     }
 
     /// How the shop has ended the order, or `None` if the order goes on.
@@ -349,11 +376,12 @@ impl InboxPlanner<'_> {
             return;
         }
 
-        let has_refunded_unshipped_goods = ours
-            .ledger
-            .goods()
-            .any(|(_, goods)| goods.open() < goods.unshipped());
-        if has_refunded_unshipped_goods {
+        // The goods stay on the delivery if the refund turns out to be for pieces that have left.
+        if !ours.ledger.unclear_refunds().is_empty() {
+            return;
+        }
+
+        if ours.ledger.has_refunded_unshipped_goods() {
             // The subject is the number of refunds, so that each further refund is a new issue.
             let subject = ours.refunds.len().to_string();
             self.raise(Issue::new(IssueCode::RefundedGoodsOpen).subject(&subject));

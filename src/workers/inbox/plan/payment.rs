@@ -26,6 +26,8 @@ struct PaymentToRecord<'a> {
     payment: &'a ShopPayment,
     amount: Decimal,
     currency: Currency,
+    /// Whether the shop has raised the order since, so that the amount no longer covers it.
+    is_raised_since: bool,
 }
 
 impl PaymentToRecord<'_> {
@@ -77,10 +79,8 @@ impl InboxPlanner<'_> {
             return;
         }
 
-        let (amount, currency) = match first_seen {
-            Some(first_seen) => first_seen,
-            None => (total - self.refunded_before(ours, payment), currency),
-        };
+        let price_now = total - self.refunded_before(ours, payment);
+        let (amount, currency) = first_seen.unwrap_or((price_now, currency));
         if amount <= Decimal::ZERO {
             return;
         }
@@ -88,6 +88,7 @@ impl InboxPlanner<'_> {
             payment,
             amount,
             currency,
+            is_raised_since: amount < price_now,
         };
 
         // The ERP has rejected the order, so there is no sale to pay yet.
@@ -124,7 +125,7 @@ impl InboxPlanner<'_> {
     /// payment.
     fn submit_payment(&mut self, ours: &OurOrder, to_record: &PaymentToRecord<'_>) {
         let payment = to_record.payment;
-        let body = json!({
+        let mut body = json!({
             "orderId": ours.order_id,
             "amount": to_record.amount.to_string(),
             "currency": to_record.currency.code(),
@@ -132,6 +133,12 @@ impl InboxPlanner<'_> {
             "reference": payment.reference,
             "paidAt": db::rfc3339(payment.paid_at),
         });
+
+        // Without this field the order would count as partly paid, and nobody would ask for the
+        // rest. Other payments lack the field, so that they keep their fingerprint.
+        if to_record.is_raised_since {
+            body["inFull"] = json!(true);
+        }
 
         let Some(rejection) = self.submit(InboxCommand::Pay, &body) else {
             return;

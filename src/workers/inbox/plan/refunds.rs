@@ -7,7 +7,7 @@ use connector::shop::{ShopRefund, Stage};
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 
-use super::{InboxAction, InboxCommand, InboxPlanner, OurOrder};
+use super::{InboxAction, InboxCommand, InboxPlanner, OurOrder, refund_taxes};
 use crate::db::{self, Timestamp};
 use crate::issues::{Issue, IssueCode, IssueState, refund_subject};
 
@@ -374,7 +374,12 @@ impl<'a> InboxPlanner<'a> {
             return;
         }
 
-        let body = self.refund_body(ours, refund);
+        // A refund through the gateway lacks this field, so that it keeps its fingerprint.
+        let mut body = self.refund_body(ours, refund);
+        if let Some(via) = refund.returned_via {
+            body["returnedVia"] = json!(via.as_str());
+        }
+
         if let Some(rejection) = self.submit(InboxCommand::Refund(refund.id.clone()), &body) {
             self.raise(not_sent.detail(&rejection.detail));
         }
@@ -389,6 +394,9 @@ impl<'a> InboxPlanner<'a> {
     }
 
     /// The body of `refunds.create`. Frozen: a retry must have the same fingerprint.
+    ///
+    /// Version 0.3 sent neither `taxes` nor `returnedVia`. A refund that it has recorded keeps that
+    /// reading, because a recorded refund is never submitted again.
     fn refund_body(&self, ours: &OurOrder, refund: &ShopRefund) -> Value {
         let items: Vec<Value> = refund
             .lines
@@ -409,7 +417,12 @@ impl<'a> InboxPlanner<'a> {
             refund.reason.as_ref()
         };
 
-        json!({
+        let taxes: Vec<Value> = refund_taxes::by_rate(refund, ours.ledger.order())
+            .into_iter()
+            .map(|(rate, amount)| json!({"rate": rate.to_string(), "amount": amount.to_string()}))
+            .collect();
+
+        let mut body = json!({
             "orderId": ours.order_id,
             "amount": refund.amount.to_string(),
             "currency": self.facts.current.total.map(|(_, currency)| currency.code()),
@@ -417,7 +430,12 @@ impl<'a> InboxPlanner<'a> {
             "reason": reason,
             "items": items,
             "refundedAt": refund.refunded_at.map(db::rfc3339),
-        })
+        });
+        if !taxes.is_empty() {
+            body["taxes"] = json!(taxes);
+        }
+
+        body
     }
 
     /// An issue about one refund. If the refund is readable, the issue stores its amount and

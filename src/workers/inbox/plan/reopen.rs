@@ -94,7 +94,7 @@ impl InboxPlanner<'_> {
 
         if self.would_stay_fully_refunded(ours) {
             let detail =
-                "It is refunded in full. Delete a refund in the shop, or cancel it there again.";
+                "It is fully refunded, so nothing is left to deliver. Cancel it in the shop again.";
             self.raise(reopening_waits(detail));
             return;
         }

@@ -41,6 +41,7 @@ fn refund(id: &str, amount: u32) -> ShopRefund {
         reason: None,
         refunded_at: None,
         lines: Vec::new(),
+        returned_via: None,
     }
 }
 
@@ -294,8 +295,13 @@ fn check(rows: Vec<(&str, InboxFacts, &str)>) {
             match action {
                 InboxAction::Submit(InboxCommand::Pay, body) => {
                     let body: Value = serde_json::from_str(&body).unwrap();
+                    let mark = if body["inFull"] == true {
+                        " in full"
+                    } else {
+                        ""
+                    };
                     actions.push(format!(
-                        "paid({})",
+                        "paid({}{mark})",
                         exact(body["amount"].as_str().unwrap()).unwrap().normalize()
                     ));
                 }
@@ -565,6 +571,8 @@ fn payments() {
         ("that refund was booked by hand", transfer().api().refund_issue(C::RefundAwaitingDetails, IssueState::Closed), "paid(15)"),
         ("the ERP rejected the order", paid().refund("9", 5).state(OrderState::Rejected), "!payment_awaiting_order"),
         ("and takes it now", transfer().issue(of(C::PaymentAwaitingOrder, 20), IssueState::Closed), "paid(20) refund-9"),
+        ("and it was raised meanwhile", paid().total(25).issue(of(C::PaymentAwaitingOrder, 20), IssueState::Open), "change-1 paid(20 in full)"),
+        ("raised again behind a blocked edit", replaced(IssueState::Open).total(30).then().stored(|ledger| ledger.order = order(30)), "paid(25 in full)"),
         ("while it is being cancelled", paid().state(CANCELLING), "paid(20)"),
         ("after it was cancelled", paid().state(CANCELLED), "paid(20)"),
         ("unless it was left to an operator", paid().then().state(CANCELLED).open(C::PaymentNotSent), "!payment_not_sent"),
@@ -625,6 +633,50 @@ fn events_without_a_snapshot() {
     ]);
 }
 
+/// Version 0.3 read no tax figures. A refund that it has recorded must not be sent again with them.
+#[test]
+fn only_a_new_refund_is_sent_with_its_tax() {
+    let taxed = |order: &mut Order| {
+        order.items[0].taxes = vec![model::order::Tax {
+            rate: Some(25.into()),
+            amount: Some(5.into()),
+            category: None,
+        }];
+    };
+    let fetched = ShopRefund {
+        refunded_at: Some(at(4)),
+        lines: vec![ShopRefundLine {
+            line_id: "1".to_owned(),
+            qty: 0.into(),
+            amount: 5.into(),
+            tax: 5.into(),
+        }],
+        ..refund("9", 5)
+    };
+    let new = in_sync()
+        .refund("9", 5)
+        .api()
+        .stored(|stored| taxed(&mut stored.order))
+        .with(|facts| {
+            taxed(facts.current.order.as_mut().unwrap());
+            facts.results.refunds = Some(Ok(vec![fetched]));
+        });
+    let sent_taxes = |facts: &InboxFacts| {
+        plan(facts).iter().find_map(|action| match action {
+            InboxAction::Submit(InboxCommand::Refund(_), body) => {
+                Some(serde_json::from_str::<Value>(body).unwrap()["taxes"].clone())
+            }
+            _ => None,
+        })
+    };
+
+    let expected = json!([{"rate": "25", "amount": "5"}]);
+    assert_eq!(sent_taxes(&new), Some(expected));
+
+    let recorded = new.here(|ours| ours.refunds.push(("9".to_owned(), true)));
+    assert_eq!(sent_taxes(&recorded), None);
+}
+
 /// A retry after an upgrade must have the same fingerprint as the first attempt.
 #[test]
 fn command_bodies_are_frozen() {
@@ -632,6 +684,7 @@ fn command_bodies_are_frozen() {
         line_id: "1".to_owned(),
         qty: 1.into(),
         amount: 20.into(),
+        tax: 0.into(),
     };
     let fetched = ShopRefund {
         reason: Some("Broken".to_owned()),

@@ -74,10 +74,10 @@ impl ToShop {
 }
 
 fn subject(kind: Kind) -> Subject {
-    if kind == Kind::CancelledAtErp {
-        Subject::Cancellation
-    } else {
-        Subject::Shipping
+    match kind {
+        Kind::CancelledAtErp => Subject::Cancellation,
+        Kind::RejectedByErp => Subject::Rejection,
+        _ => Subject::Shipping,
     }
 }
 

@@ -110,6 +110,10 @@ async fn follow(play: &mut Play<'_>, code: &str, issue_id: &str, ledger: &Ledger
             let done = json!({"outcome": "done", "reason": "The carrier knows."});
             post(play, &format!("/v1/deliveries/{issue_id}/resolve"), &done).await;
         }
+        "refunded_goods_unclear" => {
+            let answer = json!({"outcome": "answer", "answer": "unshipped"});
+            post(play, &format!("/v1/deliveries/{issue_id}/resolve"), &answer).await;
+        }
         "paid_not_refunded" => {
             let amount = whole(ledger.refund_due().unwrap_or_default());
             if !play
@@ -275,6 +279,7 @@ fn mend_odoo(
         | Advice::AddCredit
         | Advice::CancelCredit
         | Advice::CreditedTwice
+        | Advice::CreditShippedGoods
         | Advice::InvoiceAgainOrRefund
         | Advice::RefundOrCancelCredit => play.in_odoo(|sale| sale.book(-cents)),
         Advice::UndoChange => play.in_odoo(|sale| sale.undo_edit(cents)),
@@ -283,6 +288,9 @@ fn mend_odoo(
         }
         Advice::AssignBooking => assign_or_cancel(play, &comparison.unassigned[0].number),
         Advice::MovePayment => unreachable!("a sequence has one customer"),
+        Advice::ExportAgain | Advice::EnterSale | Advice::ClearDocuments => {
+            unreachable!("no sequence deletes its sale")
+        }
     }
 }
 

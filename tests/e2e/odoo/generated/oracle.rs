@@ -60,6 +60,7 @@ impl Difference {
             "excess_delivery" => &[D::TooManyGoods, D::NetSale],
             "payment_differs" | "payout_stopped" => &[D::NetPaid],
             "invoicing_incomplete" => &[D::NotInvoiced],
+            "refunded_goods_unclear" => &[D::TooFewGoods, D::NotInvoiced],
 
             // Goods that are missing, wait or have come back are not invoiced on delivery.
             "short_delivery" | "payment_due" | "goods_returned" => &[D::TooFewGoods, D::NetSale],
@@ -179,7 +180,7 @@ fn differences_from_active_sale(shop: &Shop, sale: &Sale<'_>) -> Vec<Difference>
         (is_too_early, Difference::GoodsTooEarly),
     ]);
 
-    // The order is refunded in full, and the customer may keep what has left.
+    // The order is fully refunded, and the customer may keep what has left.
     if paid <= 0 {
         return found;
     }
@@ -278,13 +279,14 @@ fn is_decision_due(play: &Play<'_>, code: &str) -> bool {
         .steps
         .iter()
         .any(|step| matches!(step.event, Event::CancelAtDesk));
-    let is_called_off = !shop.is_active() || price_paid(shop) <= 0;
+    let has_ended = !shop.is_active() || price_paid(shop) <= 0;
     match code {
-        "goods_stopped" => waits(shop) || is_called_off,
+        "goods_stopped" => waits(shop) || has_ended,
         "goods_returned" => waits(shop) && lines.iter().any(|line| line.returned > 0),
-        "cancel_rejected" => is_called_off || was_cancelled_at_desk,
-        "refunded_but_shipped" => is_called_off && has_shipped,
-        "reopen_waiting" => shop.is_active() && is_called_off,
+        "cancel_rejected" => has_ended || was_cancelled_at_desk,
+        "refunded_but_shipped" => has_ended && has_shipped,
+        "refunded_goods_unclear" => has_shipped && !shop.refunds.is_empty(),
+        "reopen_waiting" => shop.is_active() && has_ended,
         "change_rejected" => shop.address != 0 && has_shipped,
         _ => false,
     }

@@ -37,7 +37,7 @@ pub struct Play<'a> {
 
 impl<'a> Play<'a> {
     pub fn new(site: &'a Site<'a>, seed: u64) -> Play<'a> {
-        let sequence = Sequence::generate(seed);
+        let sequence = super::sequence_of(seed);
         let shop = Shop::new(sequence.setup);
         Play {
             site,

@@ -252,7 +252,7 @@ impl<'a> Sale<'a> {
                 let line = json!({"order_id": self.head.id, "product_id": product, "price_unit": 7, "tax_ids": []});
                 self.create("sale.order.line", &line);
             }
-            ErpEdit::Strike(product) if self.goods(product).open > 0 => {
+            ErpEdit::RemovePiece(product) if self.goods(product).open > 0 => {
                 let line = self.goods(product);
                 self.call(
                     "sale.order.line/write",

@@ -5,9 +5,7 @@ use serde_json::{Value, json};
 
 use crate::odoo::server::Odoo;
 use crate::odoo::tenant::Tenant;
-use support::process;
-use support::relay::{FAST, SECRET};
-use support::world::{TENANT, World};
+use support::world::World;
 
 /// A product for each invoicing policy.
 pub const ON_ORDER: &str = "MUG-01";
@@ -34,11 +32,6 @@ pub fn named(number: &str, mut order: Value) -> Value {
     order
 }
 
-/// The settings of a process that talks to Odoo.
-pub fn settings() -> [(&'static str, &'static str); 2] {
-    [FAST[0], (SECRET.0, Odoo::key())]
-}
-
 pub struct Firm<'a> {
     pub world: &'a World,
     pub tenant: Tenant<'a>,
@@ -53,27 +46,7 @@ impl<'a> Firm<'a> {
 
     /// Runs `erp set` with these further options, and `erp check`. Returns what the check prints.
     pub fn connect(&self, options: &[&str]) -> String {
-        let run = |command: &str, options: &[&str]| {
-            let arguments: Vec<&str> = command
-                .split(' ')
-                .chain(["--tenant", TENANT])
-                .chain(options.iter().copied())
-                .collect();
-            let output = process::run(self.world.database().url(), &arguments, &settings());
-            assert!(output.status.success(), "{output:?}");
-            String::from_utf8([output.stdout, output.stderr].concat()).expect("it is text")
-        };
-        let stored: Value = serde_json::from_str(&self.tenant.odoo.options()).expect("JSON");
-        let set = format!(
-            "erp set --kind odoo --url http://{} --secret-env {} --database {} --journal card={} \
-             --login service --shipping-sku SHIPPING --rounding-sku ROUNDING",
-            self.tenant.proxy.address(),
-            SECRET.0,
-            stored["database"].as_str().expect("a name"),
-            stored["journals"]["card"],
-        );
-        run(&set, options);
-        run("erp check", &[])
+        self.tenant.connect(options)
     }
 
     /// A tax for exports, with a fiscal position that Odoo does not apply by itself, as in the German

@@ -8,7 +8,7 @@ use order_service::commands::amend_order::AmendOrder;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 
-use super::fixture::{Firm, ON_DELIVERY, ON_ORDER, named, settings};
+use super::fixture::{Firm, ON_DELIVERY, ON_ORDER, named};
 use crate::odoo::variable::number_or;
 use support::database::Dialect;
 use support::lossy_proxy::NetworkFault;
@@ -153,7 +153,7 @@ async fn kill_while_invoicing(Firm { world, tenant }: &Firm<'_>) {
     tenant.proxy.hold("create_invoices");
     let relay = Process::relay(
         world.database().url(),
-        &[&settings()[..], &support::relay::FAST[3..]].concat(),
+        &[&tenant.process_settings()[..], &support::relay::FAST[3..]].concat(),
     );
     tenant.proxy.until_held().await;
     relay.kill();

@@ -36,7 +36,7 @@ fn the_spec_and_the_route_list_are_equal() {
 }
 
 #[test]
-fn every_route_that_writes_is_a_listed_command_or_the_shop_webhook() {
+fn every_route_that_writes_is_a_listed_command_or_only_queues_work() {
     let routes = api::routes::list();
     let writes = routes
         .iter()
@@ -45,7 +45,7 @@ fn every_route_that_writes_is_a_listed_command_or_the_shop_webhook() {
     let commands = SPECS
         .iter()
         .map(|spec| (spec.method.as_str(), spec.route))
-        .chain([("POST", "/v1/shops/{path}")]);
+        .chain([("POST", "/v1/shops/{path}"), ("POST", "/v1/checks")]);
     assert_eq!(writes.collect::<BTreeSet<_>>(), commands.collect());
 }
 
@@ -117,6 +117,32 @@ fn every_command_documents_its_key_ttl_and_conflicts() {
         );
         assert_eq!(body["required"], !spec.body_may_be_empty, "{}", spec.name);
     }
+}
+
+/// `make check-contract` shows the effect of both rules with a real generator.
+#[test]
+fn a_generated_client_may_omit_defaults_and_can_read_the_order_id() {
+    let document = made();
+    let schemas = &document["components"]["schemas"];
+
+    for (name, schema) in schemas.as_object().expect("the spec has schemas") {
+        for (field, described) in schema["properties"].as_object().into_iter().flatten() {
+            assert_eq!(described.get("default"), None, "{name}.{field}");
+        }
+    }
+
+    let unit = &schemas["OrderLineInput"]["properties"]["unit"]["description"];
+    let states_default = unit
+        .as_str()
+        .is_some_and(|text| text.ends_with(r#"The default is `"C62"`."#));
+    assert!(states_default, "{unit}");
+
+    let in_progress = &schemas["InProgress"];
+    assert_eq!(in_progress["properties"]["orderId"]["type"], "string");
+    assert_eq!(
+        in_progress["required"],
+        json!(["status", "operationId", "links"])
+    );
 }
 
 #[test]

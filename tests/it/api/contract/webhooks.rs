@@ -2,13 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use order_service::connectors::MessageType;
 use order_service::outbox::Kind;
+use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::{closed, faults, made, stored};
 use crate::commands::every_command::client;
 use support::database::Dialect;
-use support::world::prove;
+use support::http::send;
+use support::relay::connect_sandbox;
+use support::world::{TENANT, prove};
 
 #[test]
 fn every_outgoing_event_type_is_documented() {
@@ -16,10 +20,11 @@ fn every_outgoing_event_type_is_documented() {
     let documented = document["webhooks"]
         .as_object()
         .expect("the spec has webhooks")
-        .keys()
-        .map(String::as_str);
+        .iter()
+        .filter(|(_, item)| item.get("post").is_some())
+        .map(|(event_type, _)| event_type.as_str());
     let is_webhook = |kind: &Kind| match kind {
-        Kind::Erp(message_type) => !message_type.needs_capability(),
+        Kind::Erp(message_type) => *message_type != MessageType::BookkeepingDue,
         other => other.is_for_shop(),
     };
     let sent = Kind::known()
@@ -30,10 +35,39 @@ fn every_outgoing_event_type_is_documented() {
 }
 
 #[test]
+fn every_webhook_has_a_sample_body_that_matches_its_schema() {
+    let document = closed(&made());
+    let webhooks = document["webhooks"]
+        .as_object()
+        .expect("the spec has webhooks");
+
+    for (name, item) in webhooks {
+        let bodies = match item.get("post") {
+            Some(event) => vec![&event["requestBody"]],
+            None => vec![
+                &item["get"]["responses"]["200"],
+                &item["get"]["responses"]["404"],
+            ],
+        };
+
+        for body in bodies {
+            let described = &body["content"]["application/json"];
+            assert!(described["example"].is_object(), "{name} has no sample");
+            assert_eq!(
+                faults(&document, &described["schema"], &described["example"]),
+                Vec::<String>::new(),
+                "{name}"
+            );
+        }
+    }
+}
+
+#[test]
 fn payloads_for_the_erp_match_their_schemas() {
     prove(Dialect::Sqlite, |world| async move {
         let (document, shop) = (closed(&made()), client(&world));
-        let order: Value =
+        connect_sandbox(&world, TENANT);
+        let mut order: Value =
             serde_json::from_str(&stored("tests/payloads/rich_order.json")).expect("JSON");
         let created = shop
             .post("/v1/orders", "order", &order)
@@ -41,25 +75,51 @@ fn payloads_for_the_erp_match_their_schemas() {
             .expect(201)
             .json();
         let order_id = created["orderId"].as_str().expect("an order id");
-        let payment = json!({"orderId": order_id, "amount": "2", "currency": order["currency"], "method": "card"});
-        shop.post("/v1/payments", "payment", &payment)
-            .await
-            .expect(201);
-        let refund = json!({"orderId": order_id, "amount": "1", "currency": order["currency"], "reason": "Damaged"});
-        for key in ["first", "second"] {
-            shop.post("/v1/refunds", key, &refund).await.expect(201);
-        }
-        // A cancellation is sent only if the ERP has the order.
-        world.database().execute(
-            "UPDATE orders SET status = 'confirmed'; UPDATE outbox SET state = 'delivered'",
-        );
-        shop.post(
-            &format!("/v1/orders/{order_id}/cancel"),
-            "cancel",
-            &json!({"reason": "Late"}),
+        let path = format!("/v1/orders/{order_id}");
+
+        // The ERP has the order, so every change of it is a message.
+        let confirm =
+            "UPDATE orders SET status = 'confirmed'; UPDATE outbox SET state = 'delivered'";
+        world.database().execute(confirm);
+
+        order["note"] = json!("Ring twice");
+        let edit = shop.command(Method::PUT, &path, "edit", &order);
+        send(edit.header("If-Match", "*")).await.expect(200);
+
+        let post = async |path: &str, body: Value| {
+            let response = shop
+                .post(path, &format!("key-{}", world.count("claims")), &body)
+                .await;
+            assert!(response.status.is_success(), "{path}: {}", response.text());
+            response.json()["links"]["self"]
+                .as_str()
+                .expect("a path")
+                .to_owned()
+        };
+        let currency = &order["currency"];
+
+        post(&format!("{path}/hold"), json!({})).await;
+        post(&format!("{path}/release"), json!({})).await;
+
+        let payment = json!({"orderId": order_id, "amount": "2", "currency": currency, "method": "card", "reference": "pi_1"});
+        let payment = post("/v1/payments", payment).await;
+        post(
+            &format!("{payment}/reverse"),
+            json!({"reference": "dp_1", "amount": "1", "reason": "Fraud"}),
         )
-        .await
-        .expect(200);
+        .await;
+
+        let refund =
+            json!({"orderId": order_id, "amount": "1", "currency": currency, "reason": "Damaged"});
+        post("/v1/refunds", refund.clone()).await;
+        let refund = post("/v1/refunds", refund).await;
+        post(&format!("{refund}/withdraw"), json!({})).await;
+
+        post(&format!("{path}/cancel"), json!({"reason": "Late"})).await;
+        world
+            .database()
+            .execute("UPDATE orders SET status = 'cancelled'");
+        post(&format!("{path}/reopen"), json!({})).await;
 
         let mut seen = BTreeSet::new();
         for row in world.rows("SELECT payload FROM outbox") {
@@ -78,10 +138,16 @@ fn payloads_for_the_erp_match_their_schemas() {
         assert_eq!(
             Vec::from_iter(seen),
             [
+                "order.amended",
                 "order.cancelled",
                 "order.created",
+                "order.held",
+                "order.released",
+                "order.reopened",
                 "payment.received",
-                "refund.created"
+                "payment.reversed",
+                "refund.created",
+                "refund.withdrawn"
             ]
         );
     });

@@ -3,7 +3,8 @@
 use order_service::problem::Code;
 
 use crate::commands::every_command::recipes::{
-    Call, DEALT_WITH, NEW, ORDER, REFUND, SHIPMENT, Step, UNRESOLVED, post, put,
+    BY_BANK, CANCEL_IN_ERP, CHARGEBACK, Call, DEALT_WITH, NEW, ORDER, REFUND, SHIPMENT, Step,
+    UNRESOLVED, WITH_SANDBOX, post, put,
 };
 
 /// How to make a read succeed.
@@ -12,8 +13,8 @@ pub struct ReadRecipe {
     pub operation: &'static str,
     /// What has to be there before.
     pub before: &'static [Step],
-    /// The path; `{name}` stands for the field `name` of an answer before.
-    pub path: &'static str,
+    /// The call that works.
+    pub call: Call,
     /// The table and the column without which it cannot answer; an open read needs none.
     pub needs: Option<(&'static str, &'static str)>,
 }
@@ -49,7 +50,7 @@ const fn read(
     ReadRecipe {
         operation,
         before,
-        path,
+        call: get(path),
         needs: Some(needs),
     }
 }
@@ -58,7 +59,7 @@ const fn open_read(operation: &'static str, path: &'static str) -> ReadRecipe {
     ReadRecipe {
         operation,
         before: &[],
-        path,
+        call: get(path),
         needs: None,
     }
 }
@@ -97,6 +98,15 @@ const REJECTED: Step = Step::Sql(
     "UPDATE orders SET status = 'rejected' WHERE order_id = '{orderId}'; \
      UPDATE outbox SET state = 'refused' WHERE order_id = '{orderId}'",
 );
+/// The ERP has the order of the step before.
+const CONFIRMED: Step = Step::Sql(
+    "UPDATE orders SET status = 'confirmed' WHERE order_id = '{orderId}'; \
+     UPDATE outbox SET state = 'delivered' WHERE order_id = '{orderId}'",
+);
+const CANCELLED_IN_ERP: Step =
+    Step::Sql("UPDATE orders SET status = 'cancelled' WHERE order_id = '{orderId}'");
+const WITH_ODOO: Step = Step::Sql("UPDATE connections SET kind = 'odoo' WHERE destination = 'erp'");
+const WITHOUT_CONNECTION: Step = Step::Sql("DELETE FROM connections WHERE destination = 'erp'");
 const SHIPPED: Step = Step::Call(post("/v1/shipments", SHIPMENT));
 /// The customer of the order of the step before is written to.
 const A_MESSAGE: Step = Step::Call(post("/v1/messages", CONFIRM));
@@ -105,6 +115,10 @@ const CONFIRM: &str = r#"{"orderId":"{orderId}","template":"order-confirmation"}
 const STANDING: &[(&str, &str)] = &[("If-Match", "*")];
 const SHOP_ORDER: &str = r#"{"customerId":"c","currency":"EUR","channel":"walk","externalOrderId":"w-1","items":[{"sku":"A","qty":1}]}"#;
 const CHEAPER: &str = r#"{"customerId":"c","currency":"EUR","items":[{"sku":"A","qty":1,"total":"5"}],"totals":{"gross":"5"}}"#;
+const OTHER_SKU: &str =
+    r#"{"customerId":"c","currency":"EUR","items":[{"lineId":"1","name":"N","sku":"B","qty":1}]}"#;
+const WITH_LINE_ID: &str =
+    r#"{"customerId":"c","currency":"EUR","items":[{"lineId":"1","name":"N","sku":"A","qty":1}]}"#;
 const IN_CROWNS: &str = r#"{"customerId":"c","currency":"CZK","items":[{"sku":"A","qty":1}]}"#;
 const GIVEN_UP: &str = r#"{"outcome":"abandoned","reason":"a test"}"#;
 const OF_NO_ORDER: &str = r#"{"orderId":"nothing","amount":"1","currency":"EUR","method":"card"}"#;
@@ -117,6 +131,7 @@ const TOO_MUCH: &str =
 const BACK_OF_NO_ORDER: &str = r#"{"orderId":"nothing","amount":"1","currency":"EUR"}"#;
 const BACK_IN_DOLLARS: &str = r#"{"orderId":"{orderId}","amount":"1","currency":"USD"}"#;
 const TOO_MUCH_BACK: &str = r#"{"orderId":"{orderId}","amount":"10.01","currency":"EUR"}"#;
+const NINE_BACK: &str = r#"{"reference":"dp_9","amount":"9"}"#;
 const SHIP_NOTHING: &str = r#"{"orderId":"nothing","externalShipmentId":"OUT/1"}"#;
 const SHIP_MORE: &str = r#"{"orderId":"{orderId}","externalShipmentId":"OUT/2"}"#;
 
@@ -128,6 +143,13 @@ pub const READS: &[ReadRecipe] = &[
         "/v1/orders",
         ("orders", "document"),
     ),
+    // This is no read, but like one it takes no key.
+    ReadRecipe {
+        operation: "checksRequest",
+        before: &[AN_ORDER, Step::Sql(WITH_SANDBOX)],
+        call: post("/v1/checks", r#"{"references":["{orderId}"]}"#),
+        needs: Some(("connections", "options")),
+    },
     read(
         "ordersCheck",
         &[AN_ORDER],
@@ -303,6 +325,81 @@ pub const REJECTIONS: &[Rejection] = &[
         post("/v1/orders/{orderId}/cancel", "{}"),
     ),
     rejection(
+        "ordersPut",
+        Code::NotSupportedByErp,
+        &[
+            Step::Call(post("/v1/orders", WITH_LINE_ID)),
+            Step::Sql(WITH_SANDBOX),
+            WITH_ODOO,
+            CONFIRMED,
+        ],
+        put("/v1/orders/{orderId}", STANDING, OTHER_SKU),
+    ),
+    rejection(
+        "ordersHold",
+        Code::OrderNotFound,
+        &[],
+        post("/v1/orders/nothing/hold", "{}"),
+    ),
+    rejection(
+        "ordersRelease",
+        Code::OrderNotFound,
+        &[],
+        post("/v1/orders/nothing/release", "{}"),
+    ),
+    rejection(
+        "ordersReopen",
+        Code::OrderNotFound,
+        &[],
+        post("/v1/orders/nothing/reopen", "{}"),
+    ),
+    rejection(
+        "ordersFulfil",
+        Code::OrderNotFound,
+        &[],
+        post("/v1/orders/nothing/fulfil", "{}"),
+    ),
+    rejection(
+        "ordersHold",
+        Code::NotSupportedByErp,
+        &[AN_ORDER, WITHOUT_CONNECTION],
+        post("/v1/orders/{orderId}/hold", "{}"),
+    ),
+    rejection(
+        "ordersReopen",
+        Code::NotSupportedByErp,
+        &[AN_ORDER, CONFIRMED, CANCELLED_IN_ERP, WITHOUT_CONNECTION],
+        post("/v1/orders/{orderId}/reopen", "{}"),
+    ),
+    rejection(
+        "ordersReopen",
+        Code::OrderClosed,
+        &[AN_ORDER],
+        post("/v1/orders/{orderId}/reopen", "{}"),
+    ),
+    rejection(
+        "ordersFulfil",
+        Code::OrderClosed,
+        &[AN_ORDER, CANCELLED],
+        post("/v1/orders/{orderId}/fulfil", "{}"),
+    ),
+    rejection(
+        "refundsWithdraw",
+        Code::RefundNotFound,
+        &[],
+        post("/v1/refunds/nothing/withdraw", "{}"),
+    ),
+    rejection(
+        "refundsWithdraw",
+        Code::RefundAlreadyWithdrawn,
+        &[
+            AN_ORDER,
+            REFUNDED,
+            Step::Call(post("/v1/refunds/{refundId}/withdraw", "{}")),
+        ],
+        post("/v1/refunds/{refundId}/withdraw", "{}"),
+    ),
+    rejection(
         "paymentsCreate",
         Code::OrderNotFound,
         &[],
@@ -357,6 +454,36 @@ pub const REJECTIONS: &[Rejection] = &[
         post("/v1/refunds", TOO_MUCH_BACK),
     ),
     rejection(
+        "paymentsReverse",
+        Code::PaymentNotFound,
+        &[],
+        post("/v1/payments/nothing/reverse", NINE_BACK),
+    ),
+    rejection(
+        "paymentsReverse",
+        Code::DuplicateReversal,
+        &[AN_ORDER, PAID, Step::Call(CHARGEBACK)],
+        CHARGEBACK,
+    ),
+    rejection(
+        "paymentsReverse",
+        Code::ReversalTooHigh,
+        &[AN_ORDER, PAID],
+        post("/v1/payments/{paymentId}/reverse", NINE_BACK),
+    ),
+    rejection(
+        "refundsReturn",
+        Code::RefundNotFound,
+        &[],
+        post("/v1/refunds/nothing/return", BY_BANK),
+    ),
+    rejection(
+        "refundsReturn",
+        Code::OrderClosed,
+        &[AN_ORDER, REFUNDED, FULL],
+        post("/v1/refunds/{refundId}/return", BY_BANK),
+    ),
+    rejection(
         "shipmentsCreate",
         Code::OrderNotFound,
         &[],
@@ -375,6 +502,48 @@ pub const REJECTIONS: &[Rejection] = &[
         post("/v1/shipments", SHIP_MORE),
     ),
     rejection(
+        "shipmentsTrack",
+        Code::OrderNotFound,
+        &[],
+        put("/v1/shipments", &[], SHIP_NOTHING),
+    ),
+    rejection(
+        "shipmentsTrack",
+        Code::ShipmentNotFound,
+        &[AN_ORDER],
+        put("/v1/shipments", &[], SHIPMENT),
+    ),
+    rejection(
+        "shipmentsTrack",
+        Code::OrderClosed,
+        &[AN_ORDER, SHIPPED, FULL],
+        put("/v1/shipments", &[], SHIPMENT),
+    ),
+    rejection(
+        "cancellationsCreate",
+        Code::OrderNotFound,
+        &[],
+        post("/v1/cancellations", r#"{"reference":"web/nothing"}"#),
+    ),
+    rejection(
+        "cancellationsCreate",
+        Code::OrderAlreadyCancelled,
+        &[AN_ORDER, CANCELLED],
+        CANCEL_IN_ERP,
+    ),
+    rejection(
+        "cancellationsCreate",
+        Code::OrderNotCancellable,
+        &[AN_ORDER, SHIPPED],
+        CANCEL_IN_ERP,
+    ),
+    rejection(
+        "checksRequest",
+        Code::InvalidRequest,
+        &[],
+        post("/v1/checks", r#"{"references":[]}"#),
+    ),
+    rejection(
         "shipmentsPut",
         Code::ShipmentNotFound,
         &[],
@@ -391,6 +560,22 @@ pub const REJECTIONS: &[Rejection] = &[
             )),
         ],
         put("/v1/stock/BELOW", &[], r#"{"onHand":2}"#),
+    ),
+    rejection(
+        "stockPutLevels",
+        Code::StockBelowReserved,
+        &[
+            Step::Call(put("/v1/stock/UNDER", &[], r#"{"onHand":5}"#)),
+            Step::Call(post(
+                "/v1/reservations",
+                r#"{"items":[{"sku":"UNDER","qty":3}]}"#,
+            )),
+        ],
+        put(
+            "/v1/stock",
+            &[],
+            r#"{"items":[{"sku":"UNDER","onHand":2}]}"#,
+        ),
     ),
     rejection(
         "reservationsCreate",
@@ -545,6 +730,18 @@ pub const REJECTIONS: &[Rejection] = &[
         get("/v1/operations/nothing"),
     ),
     // These come last, because each recipe compares all rows.
+    rejection(
+        "ordersHold",
+        Code::OrderClosed,
+        &[AN_ORDER, FULL],
+        post("/v1/orders/{orderId}/hold", "{}"),
+    ),
+    rejection(
+        "ordersRelease",
+        Code::OrderClosed,
+        &[AN_ORDER, FULL],
+        post("/v1/orders/{orderId}/release", "{}"),
+    ),
     rejection(
         "ordersPut",
         Code::OrderClosed,

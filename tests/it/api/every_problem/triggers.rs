@@ -107,7 +107,7 @@ impl Working {
                 MAX_BODY.parse::<usize>().expect("a number") + 1,
             ),
             Code::RequestTimeout => self.unfinished(world, caller, 2),
-            Code::MalformedRequest if self.is_command() => {
+            Code::MalformedRequest if self.call.method != "GET" => {
                 self.ask_for(
                     caller,
                     &Call {
@@ -118,6 +118,15 @@ impl Working {
                 .await
             }
             Code::MalformedRequest => caller.get(&with_rubbish(&self.operation.path)).await,
+            Code::InvalidParameter if self.is_command() => {
+                let mut names = self.names.clone();
+                names.insert("usualPath".to_owned(), filled(self.call.path, &self.names));
+                let call = Call {
+                    path: "{usualPath}?dryRun=true",
+                    ..self.call
+                };
+                ask(caller, &call, &names, Some(KEY)).await
+            }
             Code::InvalidParameter => {
                 caller
                     .get(&format!("{}?limit=0", filled(self.call.path, &self.names)))

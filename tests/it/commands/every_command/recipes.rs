@@ -69,11 +69,28 @@ pub const ORDER: &str = r#"{"customerId":"c","customer":{"email":"c@shop.example
 /// Four of the ten EUR of the order of the step before go back.
 pub const REFUND: &str =
     r#"{"orderId":"{orderId}","amount":"4","currency":"EUR","externalRefundId":"r-1"}"#;
+/// All ten EUR of the order of the step before are paid.
+pub const PAYMENT: &str =
+    r#"{"orderId":"{orderId}","amount":"10","currency":"EUR","method":"card"}"#;
+/// Four EUR of the payment of the step before are charged back.
+pub const CHARGEBACK: Call = post(
+    "/v1/payments/{paymentId}/reverse",
+    r#"{"reference":"dp_1","amount":"4"}"#,
+);
+/// The money of a refund went back by bank.
+pub const BY_BANK: &str = r#"{"returnedVia":"bank"}"#;
 /// All of the order of the step before leaves the warehouse.
 pub const SHIPMENT: &str = r#"{"orderId":"{orderId}","externalShipmentId":"OUT/1"}"#;
+/// The ERP cancels the order of the step before.
+pub const CANCEL_IN_ERP: Call = post("/v1/cancellations", r#"{"orderId":"{orderId}"}"#);
 /// The unresolved operation that a command of manual resolution works on.
 pub const UNRESOLVED: &str = "UPDATE operations SET status = 'unresolved', completed_at = NULL WHERE operation_id = '{operationId}'; \
      UPDATE outbox SET state = 'parked' WHERE operation_id = '{operationId}'";
+
+/// The tenant of the order of the step before has an ERP that accepts every message.
+pub const WITH_SANDBOX: &str = "INSERT INTO connections (tenant_id, destination, kind, options, created_at, updated_at) \
+     SELECT tenant_id, 'erp', 'sandbox', '{}', created_at, created_at FROM orders WHERE order_id = '{orderId}' \
+     ON CONFLICT DO NOTHING";
 
 /// A shop's webhook event that needs attention.
 pub const SENT: &str = "INSERT INTO issues (tenant_id, issue_id, channel, external_order_id, code, subject, params, state, created_at, checked_at) \
@@ -112,6 +129,52 @@ pub const RECIPES: &[Recipe] = &[
         ),
     },
     Recipe {
+        command: "orders.hold",
+        before: &[
+            Step::Call(post("/v1/orders", ORDER)),
+            Step::Sql(WITH_SANDBOX),
+        ],
+        call: post("/v1/orders/{orderId}/hold", "{}"),
+        rejected: (post("/v1/orders/nothing/hold", "{}"), "OrderNotFound"),
+    },
+    Recipe {
+        command: "orders.release",
+        before: &[
+            Step::Call(post("/v1/orders", ORDER)),
+            Step::Sql(WITH_SANDBOX),
+            Step::Call(post("/v1/orders/{orderId}/hold", "{}")),
+        ],
+        call: post("/v1/orders/{orderId}/release", "{}"),
+        rejected: (post("/v1/orders/nothing/release", "{}"), "OrderNotFound"),
+    },
+    Recipe {
+        command: "orders.reopen",
+        before: &[
+            Step::Call(post("/v1/orders", ORDER)),
+            Step::Call(post("/v1/orders/{orderId}/cancel", "{}")),
+        ],
+        call: post("/v1/orders/{orderId}/reopen", "{}"),
+        rejected: (post("/v1/orders/{orderId}/reopen", "{}"), "OrderClosed"),
+    },
+    Recipe {
+        command: "orders.fulfil",
+        before: &[Step::Call(post("/v1/orders", ORDER))],
+        call: post("/v1/orders/{orderId}/fulfil", "{}"),
+        rejected: (post("/v1/orders/nothing/fulfil", "{}"), "OrderNotFound"),
+    },
+    Recipe {
+        command: "refunds.withdraw",
+        before: &[
+            Step::Call(post("/v1/orders", ORDER)),
+            Step::Call(post("/v1/refunds", REFUND)),
+        ],
+        call: post("/v1/refunds/{refundId}/withdraw", "{}"),
+        rejected: (
+            post("/v1/refunds/{refundId}/withdraw", "{}"),
+            "RefundAlreadyWithdrawn",
+        ),
+    },
+    Recipe {
         command: "payments.create",
         before: &[Step::Call(post("/v1/orders", ORDER))],
         call: post(
@@ -131,6 +194,27 @@ pub const RECIPES: &[Recipe] = &[
         before: &[Step::Call(post("/v1/orders", ORDER))],
         call: post("/v1/refunds", REFUND),
         rejected: (post("/v1/refunds", REFUND), "DuplicateRefund"),
+    },
+    Recipe {
+        command: "payments.reverse",
+        before: &[
+            Step::Call(post("/v1/orders", ORDER)),
+            Step::Call(post("/v1/payments", PAYMENT)),
+        ],
+        call: CHARGEBACK,
+        rejected: (CHARGEBACK, "DuplicateReversal"),
+    },
+    Recipe {
+        command: "refunds.return",
+        before: &[
+            Step::Call(post("/v1/orders", ORDER)),
+            Step::Call(post("/v1/refunds", REFUND)),
+        ],
+        call: post("/v1/refunds/{refundId}/return", BY_BANK),
+        rejected: (
+            post("/v1/refunds/nothing/return", BY_BANK),
+            "RefundNotFound",
+        ),
     },
     Recipe {
         command: "shipments.create",
@@ -155,6 +239,32 @@ pub const RECIPES: &[Recipe] = &[
         ),
     },
     Recipe {
+        command: "shipments.track",
+        before: &[
+            Step::Call(post("/v1/orders", ORDER)),
+            Step::Call(post("/v1/shipments", SHIPMENT)),
+        ],
+        call: put(
+            "/v1/shipments",
+            &[],
+            r#"{"orderId":"{orderId}","externalShipmentId":"OUT/1","trackingNumber":"JD01"}"#,
+        ),
+        rejected: (
+            put(
+                "/v1/shipments",
+                &[],
+                r#"{"orderId":"{orderId}","externalShipmentId":"OUT/2"}"#,
+            ),
+            "ShipmentNotFound",
+        ),
+    },
+    Recipe {
+        command: "cancellations.create",
+        before: &[Step::Call(post("/v1/orders", ORDER))],
+        call: CANCEL_IN_ERP,
+        rejected: (CANCEL_IN_ERP, "OrderAlreadyCancelled"),
+    },
+    Recipe {
         command: "stock.put",
         before: &[
             Step::Call(put("/v1/stock/PUT", &[], r#"{"onHand":5}"#)),
@@ -166,6 +276,29 @@ pub const RECIPES: &[Recipe] = &[
         call: put("/v1/stock/PUT", &[], r#"{"onHand":12}"#),
         rejected: (
             put("/v1/stock/PUT", &[], r#"{"onHand":1}"#),
+            "StockBelowReserved",
+        ),
+    },
+    Recipe {
+        command: "stock.put_levels",
+        before: &[
+            Step::Call(put("/v1/stock/LEVEL", &[], r#"{"onHand":5}"#)),
+            Step::Call(post(
+                "/v1/reservations",
+                r#"{"items":[{"sku":"LEVEL","qty":3}]}"#,
+            )),
+        ],
+        call: put(
+            "/v1/stock",
+            &[],
+            r#"{"items":[{"sku":"LEVEL","onHand":12},{"sku":"NEW","onHand":1}]}"#,
+        ),
+        rejected: (
+            put(
+                "/v1/stock",
+                &[],
+                r#"{"items":[{"sku":"LEVEL","onHand":1},{"sku":"NEVER","onHand":1}]}"#,
+            ),
             "StockBelowReserved",
         ),
     },

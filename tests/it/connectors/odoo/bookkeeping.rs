@@ -250,3 +250,31 @@ async fn a_step_without_an_effect_is_sent_once_in_an_attempt_and_fails_in_the_en
     );
     assert_eq!(odoo.requests(CREATE_INVOICE), 2);
 }
+
+#[actix_web::test]
+async fn a_hold_and_a_reversal_follow_the_ledger_and_book_nothing() {
+    let odoo = FakeOdoo::start();
+    let gateway = sales::gateway(&connection(&odoo, OPTIONS));
+    let order = sales::small(2);
+    gateway.send(&created(&order)).await.expect("it is taken");
+
+    for (message_type, on_hold, expected) in [
+        (MessageType::OrderHeld, true, "draft"),
+        (MessageType::PaymentReversed, true, "draft"),
+        // The order has gone on hold again since this message was queued.
+        (MessageType::OrderReleased, true, "draft"),
+        (MessageType::OrderReleased, false, "sale"),
+    ] {
+        let mut stored = StoredLedger::new(body(&order));
+        stored.state = OrderState::Confirmed;
+        stored.on_hold = on_hold;
+        let mut message = delivery(message_type, "web/1", &order);
+        message.ledger = Some(Box::new(Ledger::from_stored(stored)));
+
+        gateway.send(&message).await.expect("it is applied");
+
+        let state = odoo.with(|odoo| odoo.orders[0]["state"].clone());
+        assert_eq!(state, expected, "{message_type}");
+    }
+    assert_eq!(books(&odoo), " |  |  | ");
+}

@@ -1,10 +1,11 @@
-//! Creating Odoo contacts. Finding existing ones is tested against the real Odoo.
+//! Creating Odoo contacts, and telling buyers apart. Finding a customer by VAT number, and an
+//! address again, is tested against the real Odoo.
 
 use order_service::connectors::{Failure, MessageType, Outgoing, Receipt};
 use order_service::store::connection::Connection;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::{connection, gateway};
+use super::{connection, created, gateway, orders};
 use crate::connectors::sales::{self, delivery};
 use support::odoo::{FakeOdoo, OPTIONS};
 use support::scripted::Action;
@@ -18,14 +19,14 @@ async fn contacts_are_created_once_and_never_updated() {
             "shippingAddress": {"firstName": "Ada", "lastName": "L", "lines": ["Weg 1", " Hof "], "city": city, "country": "DE"}})
     };
     let guest = json!({"customer": {"guest": true, "email": "a@example.org"}, "currency": "EUR", "items": [{"sku": "ABC", "qty": 1}]});
-    let orders = [
+    let all = [
         with("1", "Köln", "DE1"),
         with("1", "Köln", "DE2"),
         with("1", "Bonn", "DE1"),
         with("2", "Köln", "XX1"),
         guest,
     ];
-    for (number, order) in orders.iter().enumerate() {
+    for (number, order) in all.iter().enumerate() {
         let sent = delivery(MessageType::OrderCreated, &format!("web/{number}"), order);
         gateway(&odoo)
             .send(&sent)
@@ -78,7 +79,7 @@ async fn contacts_are_created_once_and_never_updated() {
         ..connection(&odoo, OPTIONS)
     };
     let taken = sales::gateway(&other)
-        .send(&delivery(MessageType::OrderCreated, "web/0", &orders[0]))
+        .send(&delivery(MessageType::OrderCreated, "web/0", &all[0]))
         .await;
     assert_eq!(taken, Ok(Receipt::created(Some("S00006".to_owned()))));
 }
@@ -130,4 +131,90 @@ async fn vat_number_survives_races_and_failed_checks() {
         odoo.with(|odoo| odoo.partners[0]["vat"].clone()),
         json!(null)
     );
+}
+
+fn order_of(customer: &Value) -> Value {
+    json!({"customerId": "7", "customer": customer, "currency": "EUR", "items": [{"sku": "ABC", "qty": 1}]})
+}
+
+#[actix_web::test]
+async fn two_people_with_one_address_or_account_are_two_customers() {
+    let names = [
+        "Anna Müller",
+        "Bernd Müller",
+        "anna mueller",
+        "Müller, Bernd",
+    ];
+
+    for mut customer in [
+        json!({"guest": true, "email": "orders@shop.example"}),
+        json!({"email": "orders@shop.example"}),
+        json!({}),
+    ] {
+        let odoo = FakeOdoo::start();
+        let gateway = gateway(&odoo);
+        for (number, name) in names.into_iter().enumerate() {
+            customer["name"] = json!(name);
+            let reference = format!("web/{number}");
+            let order = delivery(MessageType::OrderCreated, &reference, &order_of(&customer));
+            gateway.send(&order).await.expect(name);
+        }
+
+        let sales = orders(&odoo);
+        let customers: Vec<&Value> = sales
+            .iter()
+            .map(|sale| &sale["sent"][0]["partner_id/.id"])
+            .collect();
+        assert_eq!(customers, ["1", "2", "1", "2"], "{customer}");
+    }
+}
+
+#[actix_web::test]
+async fn a_person_and_their_company_with_one_account_are_two_customers() {
+    let person = json!({"name": "Anna Erste"});
+    let company = json!({"name": "Anna Erste", "business": {"name": "Anna Erste GmbH"}});
+
+    for [first, second] in [[&person, &company], [&company, &person]] {
+        let odoo = FakeOdoo::start();
+        let gateway = gateway(&odoo);
+        for (number, customer) in [first, second, first, second].into_iter().enumerate() {
+            let reference = format!("web/{number}");
+            let order = delivery(MessageType::OrderCreated, &reference, &order_of(customer));
+            gateway.send(&order).await.expect("it is taken");
+        }
+
+        let sales = orders(&odoo);
+        let customers: Vec<&Value> = sales
+            .iter()
+            .map(|sale| &sale["sent"][0]["partner_id/.id"])
+            .collect();
+        assert_eq!(customers, ["1", "2", "1", "2"], "{first}");
+    }
+}
+
+/// Version 0.3 has created customers with these ids, and an order without an e-mail address finds
+/// its customer only by them.
+#[actix_web::test]
+async fn the_first_buyer_keeps_the_external_id_of_the_account() {
+    let odoo = FakeOdoo::start();
+    let order = created(&order_of(&json!({"name": "Anna Müller"})));
+
+    gateway(&odoo).send(&order).await.expect("it is taken");
+
+    let id = odoo.with(|odoo| odoo.partners[0]["id"].clone());
+    assert_eq!(id, "order_service.acme__customer____7");
+}
+
+#[actix_web::test]
+async fn a_sale_does_not_get_payment_terms_that_grant_a_discount() {
+    for (terms, expected) in [(None, None), (Some(1), None), (Some(2), Some(""))] {
+        let odoo = FakeOdoo::start();
+        odoo.with(|odoo| odoo.payment_terms = terms);
+        let order = created(&order_of(&json!({"name": "Anna Müller"})));
+
+        gateway(&odoo).send(&order).await.expect("it is taken");
+
+        let cell = orders(&odoo)[0]["sent"][0]["payment_term_id/.id"].clone();
+        assert_eq!(cell.as_str(), expected, "{terms:?}");
+    }
 }

@@ -1,7 +1,9 @@
 //! The databases that version 0.3.0 wrote. `v0_3/README.md` lists their orders.
 
+use order_service::connectors::Capabilities;
 use order_service::db::Db;
-use order_service::order::ledger;
+use order_service::issues::IssueList;
+use order_service::order::{decision, ledger};
 use order_service::store::order;
 use serde_json::{Value, json};
 
@@ -31,6 +33,24 @@ fn erasure_keeps_the_money_that_was_booked_by_hand() {
         let balance = ledger.expect("it is read").expect("it exists").balance();
         let sums = [balance.paid, balance.refunded].map(|sum| format!("{sum:.2}"));
         assert_eq!(sums, ["35.70", "5.00"], "{dialect:?}");
+    }
+}
+
+/// The balance of order 26 wrongly has 5.00 as owed. The customer has got that money.
+#[test]
+fn nobody_is_advised_to_pay_what_only_a_wrong_balance_owes() {
+    for dialect in DIALECTS {
+        let (database, _) = Saved::V0_3.upgraded(dialect);
+        let mut db = Db::open(&config(database.url(), &[]).database).expect("the database opens");
+        let tenant_id = "acme".into();
+        let row = order::by_shop_id(&mut db, &tenant_id, "woocommerce/sk", "26");
+        let row = row.expect("it is read").expect("it exists");
+        let ledger = ledger::load(&mut db, &tenant_id, &row).expect("it is read");
+
+        let mut issues = IssueList::default();
+        decision::review(&mut issues, &ledger, Capabilities::ALL);
+        assert_eq!(ledger.balance().owed(), Some(5.into()), "{dialect:?}");
+        assert_eq!(issues, IssueList::default(), "{dialect:?}");
     }
 }
 

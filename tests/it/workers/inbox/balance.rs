@@ -89,6 +89,41 @@ async fn close(world: &World) {
     settle(world).await;
 }
 
+/// Somebody records that the customer has charged the whole payment of 20 EUR back.
+async fn charge_back(world: &World) {
+    let payment_id = column(world, "payment_id", "payments").remove(0);
+    let path = format!("/v1/payments/{payment_id}/reverse");
+    let reversal = json!({"reference": "dp_1", "amount": "20"});
+
+    let bank = world.caller(TENANT, "bank", &["payments:write"]);
+    bank.post(&path, "dp_1", &reversal).await.expect(200);
+    settle(world).await;
+}
+
+/// A paid order of 20 EUR is refunded by hand in the shop with 5 EUR, and then charged back. An
+/// operator gives this answer to the question whether both are the same money.
+async fn answer_about_same_money(world: &World, answer: &str) -> Ledger {
+    let api = Scripted::<Api>::start();
+    let shop = poll::connect(world, &api);
+    let _erp = webhook_erp(world);
+    api.with(|api| {
+        api.refunds = vec![json!({"id": 90, "amount": "5.00", "refunded_payment": false})];
+    });
+    save(world, &shop, &with_refund(mugs(8, "processing", 2), "5.00")).await;
+    charge_back(world).await;
+    assert_eq!(codes(world), ["refund_may_be_reversal"]);
+
+    let issue_id = column(world, "issue_id", "issues").remove(0);
+    let path = format!("/v1/deliveries/{issue_id}/resolve");
+    let decision = json!({"outcome": "answer", "answer": answer});
+    let (desk, _) = operator(world);
+    desk.post(&path, "answer", &decision).await.expect(200);
+
+    save(world, &shop, &with_refund(mugs(9, "processing", 2), "5.00")).await;
+    assert_eq!(codes(world), ["payment_reversed"]);
+    stored_ledger(world)
+}
+
 /// The shop refunds 5 EUR and deletes that again, after the ERP has given `response` to it.
 async fn deleted_refund_is_never_booked(world: &World, response: Step) {
     let api = Scripted::<Api>::start();
@@ -259,8 +294,7 @@ on_either_database! {
 
         close(&world).await;
         save(&world, &shop, &mugs(10, "processing", 3)).await;
-        assert_eq!(delivered(&world)[2..], ["order.amended", "order.amended"]);
-        assert_eq!(world.count(r#"outbox WHERE payload LIKE '%"releasesHold":true%'"#), 1);
+        assert_eq!(delivered(&world)[2..], ["order.amended", "order.released"]);
         assert_eq!(stored_ledger(&world).stop(), None);
         assert_eq!(orders(&world), [json!(["1001", "confirmed", "10"])], "no payment is inferred");
         assert_eq!(codes(&world), NO_ISSUES);
@@ -274,8 +308,76 @@ on_either_database! {
         assert_eq!(stored_ledger(&world).stop(), Some(Stop::OnHold));
         assert_eq!(codes(&world), ["goods_stopped"]);
         save(&world, &shop, &mugs(10, "processing", 2)).await;
-        assert_eq!(delivered(&world)[2..], ["order.amended", "order.amended"]);
+        assert_eq!(delivered(&world)[2..], ["order.held", "order.released"]);
         assert_settled(&world, 20, 2);
+    }
+
+    async fn a_dispute_after_shipping_offers_the_reversal_and_never_infers_it(world: World) {
+        let shop = Woo::connect(&world);
+        connect_sandbox(&world, TENANT);
+        save(&world, &shop, &mugs(8, "processing", 2)).await;
+        ship(&world).await;
+
+        for (hour, status, issue) in [(9, "on-hold", "payment_in_doubt"), (11, "failed", "payment_failed")] {
+            save(&world, &shop, &mugs(hour, status, 2)).await;
+            assert!(has_only(&world, issue) && text(&world).contains("record the reversal"), "{status}");
+            save(&world, &shop, &mugs(hour + 1, "completed", 2)).await;
+            assert_settled(&world, 20, 0);
+        }
+
+        save(&world, &shop, &mugs(13, "on-hold", 2)).await;
+        charge_back(&world).await;
+        save(&world, &shop, &mugs(14, "failed", 2)).await;
+        assert!(has_only(&world, "payment_reversed") && text(&world).contains("20.00 EUR"));
+
+        // The loss is accepted, and the shop's old payment date records nothing again.
+        close(&world).await;
+        save(&world, &shop, &mugs(15, "completed", 2)).await;
+        assert_eq!(codes(&world), NO_ISSUES);
+        assert_eq!(world.count("payments"), 1);
+        assert_eq!(stored_ledger(&world).balance().owed(), Some((-20).into()));
+    }
+
+    async fn an_erp_that_cannot_be_told_of_a_reversal_is_stopped_by_hand(world: World) {
+        let shop = Woo::connect(&world);
+        let erp = webhook_erp(&world);
+        save(&world, &shop, &mugs(8, "processing", 2)).await;
+        save(&world, &shop, &mugs(9, "on-hold", 2)).await;
+        assert!(has_only(&world, "goods_stopped") && text(&world).contains("record the reversal"));
+
+        charge_back(&world).await;
+        assert!(has_only(&world, "payment_reversed") && text(&world).contains("by hand"));
+        assert!(text(&world).contains("nothing has shipped, cancel the order"));
+        assert_eq!(types(&erp), ["order.created", "payment.received"]);
+
+        save(&world, &shop, &mugs(10, "cancelled", 2)).await;
+        assert_eq!(codes(&world), NO_ISSUES, "no refund is due");
+    }
+
+    async fn a_manual_refund_that_is_a_part_of_the_chargeback_counts_once(world: World) {
+        let ledger = answer_about_same_money(&world, "same_money").await;
+        assert_eq!(ledger.balance().net_paid(), 0.into());
+        assert_eq!(ledger.payment_due(), Some(15.into()));
+    }
+
+    async fn a_manual_refund_beside_the_chargeback_counts_too(world: World) {
+        let ledger = answer_about_same_money(&world, "separate_money").await;
+        assert_eq!(ledger.balance().net_paid(), (-5).into());
+        assert_eq!(ledger.payment_due(), Some(20.into()));
+    }
+
+    async fn a_refund_after_a_payment_that_is_then_booked_by_hand_has_moved_money(world: World) {
+        let shop = Woo::connect(&world);
+        connect_sandbox(&world, TENANT);
+        world.database().execute(&format!("UPDATE api_keys SET scopes = 'orders:write' WHERE client_id = '{CHANNEL}'"));
+        save(&world, &shop, &mugs(8, "processing", 2)).await;
+        assert_eq!(codes(&world), ["payment_not_sent"]);
+
+        let (_, order_id) = operator(&world);
+        let refund = json!({"orderId": order_id, "amount": "5", "currency": "EUR", "refundedAt": "2099-01-01T00:00:00Z"});
+        world.caller(TENANT, "bank", &["payments:write"]).post("/v1/refunds", "refund", &refund).await.expect(201);
+        close(&world).await;
+        assert_settled(&world, 15, 2);
     }
 
     async fn a_refund_booked_by_hand_counts_and_is_never_sent(world: World) {

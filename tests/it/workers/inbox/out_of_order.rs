@@ -220,7 +220,7 @@ on_either_database! {
             shop.send_order(&sold).await;
             work(&world, &inbox).await;
             ManualRelay::new(&world, &[]).drain(&world).await;
-            assert_eq!((world.count("refunds"), has_only(&world, "refund_deleted")), (i64::from(there), !there));
+            assert_eq!((world.count("refunds WHERE withdrawn_at IS NULL"), has_only(&world, "refund_deleted")), (i64::from(there), !there));
             if !shown && there {
                 shop.send_order(&sold).await;
                 work(&world, &without_key).await;

@@ -127,6 +127,12 @@ async fn stuck_webhooks_keep_their_ids_and_texts_and_gain_codes() {
         };
         let (mut after, mut before) = (by_order(&page), by_order(&recording["stuck"]["acme"]));
         for (order, entry) in &mut after {
+            let questions = entry
+                .as_object_mut()
+                .expect("an object")
+                .remove("questions");
+            assert_eq!(questions, Some(json!([])), "{order}");
+
             let code = entry
                 .as_object_mut()
                 .expect("an object")
@@ -331,7 +337,7 @@ async fn webhooks_that_version_0_2_processed_have_no_second_effect() {
         // Version 0.2 ignored the hold of order 22.
         assert_eq!(
             effects_since(&database, &effects_before),
-            ["22 confirmed", "22 order.amended"],
+            ["22 confirmed", "22 order.held"],
             "{dialect:?}"
         );
         let hold = "issues WHERE external_order_id = '22' AND code = 'goods_stopped'";

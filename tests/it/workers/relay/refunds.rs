@@ -55,12 +55,13 @@ on_either_database! {
         let requests = erp.requests("POST");
         let mut message: Value = serde_json::from_str(&requests[1].body).expect("JSON");
         message.as_object_mut().expect("an object").remove("occurredAt").expect("a message has a time");
+        message.as_object_mut().expect("an object").remove("desired").expect("a refund can change the goods");
         // What the credit note is made of.
         assert_eq!(message.as_object_mut().and_then(|message| message.remove("order")).expect("it has it")["items"][0]["sku"], "ABC");
         let refund_id = world.rows("SELECT refund_id FROM refunds")[0]["refund_id"].clone();
         assert_eq!(message, json!({"type": "refund.created", "reference": "web/one", "orderId": order_id, "earlierRefunds": [],
             "refund": {"refundId": refund_id, "orderId": order_id, "amount": "5", "currency": "EUR", "externalRefundId": "r1",
-                "creditedAmount": "5", "repaidAmount": "0", "creditedItems": []}}));
+                "creditedAmount": "5", "repaidAmount": "0", "paidOutAmount": "5", "creditedItems": []}}));
         let stored = world.rows("SELECT destination, kind FROM outbox WHERE destination <> 'erp'");
         assert_eq!(stored, [json!({"destination": "erp.refund", "kind": "refund.created"})]);
     }

@@ -18,6 +18,7 @@ use support::scripted::{Action, Scripted};
 use support::woocommerce::{CHANNEL, Capture, Woo, inbox, work};
 use support::world::{TENANT, World, on_either_database};
 
+mod rejections;
 mod woocommerce;
 
 const KEY: (&str, &str) = ("ORDERS_SECRET_WOO_API", "ck:cs");

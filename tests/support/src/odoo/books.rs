@@ -3,7 +3,7 @@
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 
-use super::{Odoo, text};
+use super::{Odoo, revenue, text};
 
 /// Invoices have ids from here on, because credit notes have those from 1.
 const FIRST_INVOICE: usize = 100;
@@ -24,17 +24,20 @@ impl Odoo {
     pub(super) fn create_invoice(&mut self) -> Value {
         let sale = self.sale(&self.orders[0]);
         let lines = sale["order_line"].as_array().into_iter().flatten();
-        let rows: Value = lines
+        let mut rows: Value = lines
             .map(|line| {
                 let link = json!({"id": line["id"], "order_id": sale["id"]});
                 json!({"quantity": line["product_uom_qty"], "sale_line_ids": [link]})
             })
             .collect();
+        if self.ties_accounts_to_rates {
+            revenue::describe_rows(&mut rows, &self.orders[0]["sent"]);
+        }
 
         self.documents.push(json!({
             "id": FIRST_INVOICE + self.documents.len(), "move_type": "out_invoice", "state": "draft",
             "invoice_origin": sale["name"], "amount_total": sale["amount_total"],
-            "commercial_partner_id": 1, "invoice_line_ids": rows,
+            "commercial_partner_id": 1, "country_code": "DE", "invoice_line_ids": rows,
         }));
         Value::Null
     }

@@ -3,13 +3,14 @@
 
 use serde_json::{Value, json};
 
-use super::{Odoo, text};
+use super::{Odoo, revenue, text};
 
 impl Odoo {
     pub(super) fn read_nested(&self, model: &str, domain: &Value) -> Value {
         let records: Vec<Value> = match model {
             "account.move" => self.all_documents(),
             "account.move.line" => self.journal_items(),
+            "account.account" if self.ties_accounts_to_rates => revenue::accounts(),
             // Only a draft has no journal entry.
             "account.payment" => {
                 let drafts = self.payments.iter().filter(|one| one["state"] == "draft");

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use model::time::Timestamp;
+use serde_json::Value;
 
 use super::{Envelope, UnknownOutcome, Webhook};
 use crate::erp::{Gateway, Verification};
@@ -13,6 +14,17 @@ use crate::{Access, Failure, Receipt, Settings};
 pub struct ShopWebhook(Webhook);
 
 impl ShopWebhook {
+    /// The stored option with which a shop asks to be told of the orders that the ERP rejects.
+    pub const REJECTIONS: &'static str = "rejections";
+
+    /// Whether a connection with these stored options has asked for rejections. A receiver that has
+    /// not asked may not know their event type.
+    #[must_use]
+    pub fn wants_rejections(options: &str) -> bool {
+        let options: Value = serde_json::from_str(options).unwrap_or_default();
+        options[Self::REJECTIONS] == true
+    }
+
     /// Validates the settings, without contacting the shop.
     pub fn open(settings: Settings<'_>, access: &Access) -> Result<ShopWebhook, Failure> {
         Webhook::open(settings, access, Peer::Shop).map(ShopWebhook)
@@ -35,11 +47,11 @@ impl ShopWebhook {
 #[async_trait]
 impl ShopGateway for ShopWebhook {
     fn verification(&self, subject: Subject) -> Verification {
-        match (self.0.unknown_outcome, subject) {
+        match (self.0.options.unknown_outcome, subject) {
             // Cancelling is idempotent for any receiver.
             (_, Subject::Cancellation) | (UnknownOutcome::Resend, _) => Verification::Resend,
-            (UnknownOutcome::Lookup, Subject::Shipping) => Verification::LookupAndWait,
-            (UnknownOutcome::Hold, Subject::Shipping) => Verification::Manual,
+            (UnknownOutcome::Lookup, _) => Verification::LookupAndWait,
+            (UnknownOutcome::Hold, _) => Verification::Manual,
         }
     }
 

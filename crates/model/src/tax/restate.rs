@@ -1,12 +1,12 @@
 //! Restates an order's taxes in the form that an ERP needs: every rate applies to a whole line, and
 //! a tax-free order says why it is tax-free.
 
-use model::money::{Currency, sum};
-use model::order::{LineKind, Order, OrderLine, Tax};
-use model::tolerance;
 use rust_decimal::Decimal;
 
-use super::price::{amount, leaves_taxes_to_the_erp, rounded};
+use super::{is_left_to_erp, lacks_taxes_of_lines, line_amount, rounded};
+use crate::money::{Currency, sum};
+use crate::order::{LineKind, Order, OrderLine, Tax};
+use crate::tolerance;
 
 /// The tax category of a supply to a business in another EU member state (UN/ECE 5305).
 pub const INTRA_EU: &str = "K";
@@ -18,6 +18,12 @@ const EU: [&str; 27] = [
     "AT", "BE", "BG", "CY", "CZ", "DE", "DK", "EE", "ES", "FI", "FR", "GR", "HR", "HU", "IE", "IT",
     "LT", "LU", "LV", "MT", "NL", "PL", "PT", "RO", "SE", "SI", "SK",
 ];
+
+/// Whether a country is a member state of the EU.
+#[must_use]
+pub fn is_in_eu(country: &str) -> bool {
+    EU.contains(&country)
+}
 
 /// The country that determines the taxes: the shipping address's, or else the billing address's.
 #[must_use]
@@ -32,7 +38,7 @@ pub fn country(order: &Order) -> Option<&str> {
 /// Splits lines that are taxed in proportion, and gives untaxed lines the rate 0.
 #[must_use]
 pub fn restated(mut order: Order) -> Order {
-    if leaves_taxes_to_the_erp(&order).unwrap_or(true) {
+    if is_left_to_erp(&order) || lacks_taxes_of_lines(&order) {
         return order;
     }
     let category = exemption(&order);
@@ -72,19 +78,21 @@ pub fn restated(mut order: Order) -> Order {
     order
 }
 
-fn is_zero(tax: &Tax) -> bool {
+pub(super) fn is_zero(tax: &Tax) -> bool {
     [tax.rate, tax.amount]
         .into_iter()
         .flatten()
         .all(|figure| figure.is_zero())
 }
 
-/// Why the whole order is tax-free, as far as its destination and buyer show.
-fn exemption(order: &Order) -> Option<&'static str> {
+/// Why the whole order is tax-free, as far as its destination and buyer show: [`INTRA_EU`] or
+/// [`EXPORT`].
+#[must_use]
+pub fn exemption(order: &Order) -> Option<&'static str> {
     if !order.items.iter().flat_map(|line| &line.taxes).all(is_zero) {
         return None;
     }
-    if !EU.contains(&country(order)?) {
+    if !is_in_eu(country(order)?) {
         return Some(EXPORT);
     }
     let vat_number = order
@@ -97,16 +105,21 @@ fn exemption(order: &Order) -> Option<&'static str> {
     (!vat_number.trim().is_empty()).then_some(INTRA_EU)
 }
 
+/// Whether [`restated`] may split this line.
+pub(super) fn may_be_split(line: &OrderLine) -> bool {
+    line.kind != LineKind::Product && line.taxes.len() > 1
+}
+
 /// One line per tax, if each tax applies to a part of the line only, as with shipping that is taxed
 /// like the goods. The first part keeps the line's id, and the others name it as their parent.
 ///
 /// Goods are never split, because the ERP would ship every part.
 fn split(line: &OrderLine, order: &Order) -> Option<Vec<OrderLine>> {
-    if line.kind == LineKind::Product || line.taxes.len() < 2 {
+    if !may_be_split(line) {
         return None;
     }
     let currency = Currency::from_code(&order.currency)?;
-    let whole = amount(line)?;
+    let whole = line_amount(line)?;
     let minor_unit = currency.minor_unit();
     let mut parts = Vec::new();
     let mut allowed_error = minor_unit;
@@ -180,10 +193,9 @@ pub fn parts<'a>(order: &'a Order, line_id: &str) -> Vec<&'a OrderLine> {
 
 #[cfg(test)]
 mod tests {
-    use model::body::Body;
-    use model::json;
-
     use super::*;
+    use crate::body::Body;
+    use crate::json;
 
     /// Each line as `total rate category`, with all its taxes.
     fn lines(fields: &str) -> Vec<String> {

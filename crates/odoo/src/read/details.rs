@@ -1,0 +1,97 @@
+//! What is checked of a draft besides its figures: its buyer, its untaxed rows and its revenue
+//! accounts. No I/O.
+
+use connector::erp::tax::tax_free_scopes;
+use connector::erp::value::text;
+use model::json::Json;
+use model::order::LineKind;
+use model::sale::{Addressee, DocumentDetails, MisplacedRevenue, UntaxedRevenue};
+
+use super::documents::{DocumentRow, OdooDocument};
+use crate::options::Options;
+use crate::record::{is_set, linked_id};
+use crate::revenue::RevenueProduct;
+
+/// The details of a draft that was made from the sale. Any other document is either not the
+/// service's to post, or follows its invoice.
+pub(super) fn of(document: &OdooDocument, options: &Options) -> DocumentDetails {
+    if !document.is_new_draft_of_sale() {
+        return DocumentDetails::default();
+    }
+
+    let rows = &document.rows;
+    let has_untaxed_row = rows.iter().any(|row| row.lacks_tax(options));
+    let untaxed = has_untaxed_row.then(|| UntaxedRevenue {
+        chosen_scopes: tax_free_scopes(&options.sales.taxes),
+        seller_country: document.seller_country.clone(),
+    });
+
+    DocumentDetails {
+        addressee: document.addressee.clone(),
+        untaxed,
+        misplaced: rows
+            .iter()
+            .filter_map(|row| row.misplaced(options))
+            .collect(),
+        has_cash_rounding: document.has_cash_rounding,
+    }
+}
+
+/// The names that Odoo prints: that of the customer, and then that of its child contact.
+pub(super) fn addressee(document: &Json) -> Option<Addressee> {
+    let customer = document.get("commercial_partner_id")?;
+
+    let is_for_child_contact =
+        linked_id(document, "partner_id") != linked_id(document, "commercial_partner_id");
+    let contact = if is_for_child_contact {
+        text(document, &["partner_id", "name"])
+    } else {
+        None
+    };
+
+    Some(Addressee {
+        name: text(customer, &["name"])?.to_owned(),
+        is_company: is_set(customer, "is_company"),
+        vat_number: text(customer, &["vat"]).map(str::to_owned),
+        contact: contact.map(str::to_owned),
+    })
+}
+
+impl DocumentRow {
+    /// Whether the row charges for something taxable, and has not even a tax of 0 %.
+    pub(crate) fn lacks_tax(&self, options: &Options) -> bool {
+        if options.seller_charges_no_tax || !self.is_revenue() || !self.price.taxes.is_empty() {
+            return false;
+        }
+        let Some(product) = &self.revenue.product else {
+            return false;
+        };
+
+        // A gift card is a payment, and rounding is no turnover.
+        let code = product.code.as_deref().unwrap_or_default();
+        let mut kinds = options.sales.skus.kinds_with(code);
+        let is_no_sale = kinds.any(|kind| matches!(kind, LineKind::GiftCard | LineKind::Rounding));
+
+        !is_no_sale && !product.default_taxes.is_empty()
+    }
+
+    /// The row's revenue, if its account belongs to another rate.
+    pub(super) fn misplaced(&self, options: &Options) -> Option<MisplacedRevenue> {
+        if !self.is_revenue() {
+            return None;
+        }
+
+        let revenue = &self.revenue;
+        let product = revenue.product.as_ref().map(RevenueProduct::label);
+        Some(MisplacedRevenue {
+            rate: revenue.misplaced_rate(options)?,
+            account: revenue.account.as_ref()?.name.clone(),
+            product: product.unwrap_or("a row without a product").to_owned(),
+            can_be_moved: self.better_place.is_some(),
+        })
+    }
+
+    fn is_revenue(&self) -> bool {
+        !self.total.is_zero() && !self.is_down_payment
+    }
+}

@@ -1,0 +1,298 @@
+//! The accounts on which Odoo books revenue.
+//!
+//! Odoo derives a row's account from its product, and not from its tax. A German shop charges 7 % on
+//! the shipping of a book, and Odoo books that on "8400 Revenue 19 % VAT", because the product
+//! SHIPPING has 19 % by default. Such revenue is *misplaced*. An account belongs to the rates of its
+//! default taxes, so a chart whose accounts have none misplaces nothing.
+
+use std::collections::HashMap;
+
+use connector::Failure;
+use connector::erp::value::{self, records};
+use connector::outcome::shortened;
+use model::json::Json;
+use rust_decimal::Decimal;
+use serde_json::{Value, json};
+
+use crate::options::Options;
+use crate::record::{PRODUCT, figure, id_list, linked_id};
+use crate::session::Session;
+
+/// What decides where the revenue of a document's row is booked.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Revenue {
+    pub(crate) product: Option<RevenueProduct>,
+    /// The rates of the row's taxes, lowest first. `None` if one of its taxes is no percentage.
+    pub(crate) rates: Option<Vec<Decimal>>,
+    pub(crate) account: Option<Account>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RevenueProduct {
+    /// The id of the product's template, which has the accounts and the default taxes.
+    pub(crate) template: i64,
+    pub(crate) code: Option<String>,
+    pub(crate) name: String,
+    /// The ids of the taxes that Odoo would give it.
+    pub(crate) default_taxes: Vec<i64>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Account {
+    pub(crate) id: i64,
+    /// Odoo adds the account's number only for a user with full accounting rights.
+    pub(crate) name: String,
+    /// The rates to which the chart ties the account. Empty if it is for any rate.
+    pub(crate) rates: Vec<Decimal>,
+}
+
+impl Revenue {
+    /// Reads a row that has the fields `product_id`, `tax_ids` and `account_id`.
+    pub(crate) fn of(row: &Json) -> Revenue {
+        Revenue {
+            product: row.get("product_id").and_then(RevenueProduct::read),
+            rates: rates_of(records(row, "tax_ids")),
+            account: row.get("account_id").and_then(Account::read),
+        }
+    }
+
+    pub(crate) fn account_id(&self) -> Option<i64> {
+        self.account.as_ref().map(|account| account.id)
+    }
+
+    /// The rates that are above zero.
+    pub(crate) fn charged_rates(&self) -> Option<Vec<Decimal>> {
+        let mut rates = self.rates.clone()?;
+        rates.retain(|rate| !rate.is_zero());
+        Some(rates)
+    }
+
+    /// The rate that is misplaced on the row's account, if there is one.
+    pub(crate) fn misplaced_rate(&self, options: &Options) -> Option<Decimal> {
+        let account = self.account.as_ref()?;
+        account.misplaced_rate(self.rates.as_ref()?, options)
+    }
+}
+
+impl RevenueProduct {
+    pub(crate) const FIELDS: &[&str] = &["default_code", "name", "product_tmpl_id", "taxes_id"];
+
+    /// [`RevenueProduct::FIELDS`] for a nested search.
+    pub(crate) fn nested_fields() -> Value {
+        let fields = RevenueProduct::FIELDS.iter();
+        fields.map(|field| (*field, json!({}))).collect()
+    }
+
+    pub(crate) fn read(record: &Json) -> Option<RevenueProduct> {
+        Some(RevenueProduct {
+            template: linked_id(record, "product_tmpl_id")?,
+            code: record.text("default_code").map(str::to_owned),
+            name: shortened(record.text("name").unwrap_or_default()),
+            default_taxes: id_list(record, "taxes_id"),
+        })
+    }
+
+    /// What operators know the product by.
+    pub(crate) fn label(&self) -> &str {
+        self.code.as_ref().unwrap_or(&self.name)
+    }
+}
+
+impl Account {
+    pub(crate) fn nested_fields() -> Value {
+        let mut tax = tax_fields();
+        tax["type_tax_use"] = json!({});
+        json!({"display_name": {}, "tax_ids": {"fields": tax}})
+    }
+
+    fn read(record: &Json) -> Option<Account> {
+        let mut sales_taxes = records(record, "tax_ids").to_vec();
+        sales_taxes.retain(|tax| tax.text("type_tax_use") == Some("sale"));
+
+        Some(Account {
+            id: value::id(record, &["id"])?,
+            name: shortened(record.text("display_name").unwrap_or_default()),
+            rates: rates_of(&sales_taxes).unwrap_or_default(),
+        })
+    }
+
+    /// The first of these rates to which the account does not belong, unless an operator has
+    /// accepted that.
+    pub(crate) fn misplaced_rate(&self, rates: &[Decimal], options: &Options) -> Option<Decimal> {
+        if self.rates.is_empty() {
+            return None;
+        }
+
+        rates
+            .iter()
+            .copied()
+            .find(|rate| !self.rates.contains(rate) && !options.accepts_any_account_for(*rate))
+    }
+}
+
+/// The fields to read of a tax in a nested search, for [`rates_of`].
+pub(crate) fn tax_fields() -> Value {
+    let part = json!({"amount": {}, "amount_type": {}});
+    json!({"amount": {}, "amount_type": {}, "children_tax_ids": {"fields": part}})
+}
+
+/// The rates of these taxes, lowest first. A group counts with its parts. `None` if a tax is no
+/// percentage.
+pub(crate) fn rates_of(taxes: &[Json]) -> Option<Vec<Decimal>> {
+    let mut rates = Vec::new();
+    for tax in taxes {
+        match tax.text("amount_type")? {
+            "percent" => rates.push(figure(tax, "amount")),
+            "group" => rates.extend(rates_of(records(tax, "children_tax_ids"))?),
+            _ => return None,
+        }
+    }
+
+    rates.sort_unstable();
+    Some(rates)
+}
+
+/// The accounts that Odoo would choose today. Nothing of it is cached, so that an operator's
+/// correction counts at once.
+pub(crate) struct Chart<'a> {
+    session: &'a Session<'a>,
+    /// The accounts that belong to certain rates.
+    tied: Vec<Account>,
+    /// The pairs of an account and its replacement, each with its fiscal position.
+    replacements: Vec<Json>,
+    /// The accounts of the product templates that Odoo has been asked for.
+    of_templates: HashMap<i64, Option<i64>>,
+    /// The products that Odoo has been asked for, by their code.
+    products: HashMap<String, Option<RevenueProduct>>,
+}
+
+impl<'a> Chart<'a> {
+    pub(crate) async fn fetch(session: &'a Session<'a>) -> Result<Chart<'a>, Failure> {
+        let api = &session.api;
+
+        let has_sales_tax = json!([["tax_ids.type_tax_use", "=", "sale"]]);
+        let accounts = api
+            .search_nested("account.account", has_sales_tax, Account::nested_fields())
+            .await?;
+
+        let fields = ["position_id", "account_src_id", "account_dest_id"];
+        let replacements = api
+            .search("account.fiscal.position.account", json!([]), &fields)
+            .await?;
+
+        Ok(Chart {
+            session,
+            tied: accounts.iter().filter_map(Account::read).collect(),
+            replacements,
+            of_templates: HashMap::new(),
+            products: HashMap::new(),
+        })
+    }
+
+    /// The accounts that belong to certain rates.
+    pub(crate) fn tied_accounts(&self) -> &[Account] {
+        &self.tied
+    }
+
+    /// The account with this id, if revenue at these rates is misplaced on it.
+    pub(crate) fn misplacing(&self, account_id: i64, rates: &[Decimal]) -> Option<&Account> {
+        let account = self.tied.iter().find(|account| account.id == account_id)?;
+        account.misplaced_rate(rates, self.session.options)?;
+        Some(account)
+    }
+
+    /// The product with this code, if Odoo has exactly one.
+    pub(crate) async fn product(&mut self, code: &str) -> Result<Option<RevenueProduct>, Failure> {
+        if let Some(known) = self.products.get(code) {
+            return Ok(known.clone());
+        }
+
+        let domain = json!([["default_code", "in", [code]]]);
+        let api = &self.session.api;
+        let found = api.search(PRODUCT, domain, RevenueProduct::FIELDS).await?;
+        let product = match found.as_slice() {
+            [only] => RevenueProduct::read(only),
+            _ => None,
+        };
+
+        self.products.insert(code.to_owned(), product.clone());
+        Ok(product)
+    }
+
+    /// The account that a new row would get for a line which was sold as `sold`. Shipping, a fee or
+    /// a discount may have got a product for its rate since then.
+    pub(crate) async fn account_for_line(
+        &mut self,
+        sold: &RevenueProduct,
+        rates: &[Decimal],
+        position: Option<i64>,
+    ) -> Result<Option<i64>, Failure> {
+        let options = self.session.options;
+        let skus = &options.sales.skus;
+        let sold_code = sold.code.as_deref().unwrap_or_default();
+        let newer_code = skus
+            .kinds_with(sold_code)
+            .filter_map(|kind| skus.code_for(kind, rates))
+            .find(|code| *code != sold_code);
+
+        let mut newer = None;
+        if let Some(code) = newer_code {
+            newer = self.product(code).await?;
+        }
+        self.account_of(newer.as_ref().unwrap_or(sold), position)
+            .await
+    }
+
+    /// The account of a product under a fiscal position.
+    pub(crate) async fn account_of(
+        &mut self,
+        product: &RevenueProduct,
+        position: Option<i64>,
+    ) -> Result<Option<i64>, Failure> {
+        let Some(account) = self.own_account(product.template).await? else {
+            return Ok(None);
+        };
+
+        let replacement = self.replacements.iter().find(|pair| {
+            linked_id(pair, "position_id") == position
+                && linked_id(pair, "account_src_id") == Some(account)
+        });
+        let replacement = replacement.and_then(|pair| linked_id(pair, "account_dest_id"));
+        Ok(replacement.or(Some(account)))
+    }
+
+    /// Only Odoo can tell a product's account, because a country's add-on has its own rule for it.
+    async fn own_account(&mut self, template: i64) -> Result<Option<i64>, Failure> {
+        if let Some(known) = self.of_templates.get(&template) {
+            return Ok(*known);
+        }
+
+        let query = json!({"ids": [template]});
+        let api = &self.session.api;
+        let accounts = api
+            .call_read_only("product.template", "get_product_accounts", &query)
+            .await?
+            .done("a product's accounts")?;
+
+        let account = accounts.text("income").and_then(id_in_record_text);
+        self.of_templates.insert(template, account);
+        Ok(account)
+    }
+}
+
+/// Odoo returns a record inside a result as text, such as `account.account(12,)`.
+fn id_in_record_text(text: &str) -> Option<i64> {
+    let (_, ids) = text.split_once('(')?;
+    ids.trim_end_matches([',', ')']).parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::id_in_record_text;
+
+    #[test]
+    fn a_record_in_a_result_is_read_from_its_text() {
+        assert_eq!(id_in_record_text("account.account(12,)"), Some(12));
+        assert_eq!(id_in_record_text("account.account()"), None);
+    }
+}

@@ -1,0 +1,2 @@
+DROP INDEX order_checks_waiting;
+ALTER TABLE order_checks DROP COLUMN invoicing_waits_for;

@@ -1,0 +1,51 @@
+//! Cancellations that come from the ERP.
+
+use actix_web::web::Data;
+use serde_json::Value;
+
+use super::annotations::errors::error_responses;
+use super::annotations::examples::{ORDER_ID, ORDER_PATH, command_result};
+use super::annotations::headers::IdempotencyHeaders;
+use super::annotations::schemas::command_schemas;
+use super::http::error::ApiError;
+use super::http::idempotent::{CommandResponse, Idempotent};
+use super::state::AppState;
+use crate::commands::create_cancellation::CreateCancellation;
+
+/// Record a cancellation in the ERP
+///
+/// For an ERP whose staff have cancelled a sale. The order is cancelled at once, its reserved stock
+/// is released, and a connected shop is notified. The ERP gets no `order.cancelled`.
+///
+/// An order of which anything has shipped returns `OrderNotCancellable`.
+#[utoipa::path(
+    post,
+    path = "/v1/cancellations",
+    operation_id = "cancellationsCreate",
+    tag = "orders",
+    params(IdempotencyHeaders),
+    request_body(content = CreateCancellation, example = json!({"orderId": ORDER_ID})),
+    responses(
+        (status = 200, description = "Order cancelled.", body = CancellationRecorded, example = result_example),
+        CreateCancellationErrors,
+    ),
+    security(("apiKey" = ["cancellations:write"])),
+)]
+pub async fn create_cancellation(
+    app: Data<AppState>,
+    request: Idempotent<CreateCancellation>,
+) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
+
+command_schemas! {
+    CreateCancellation => CancellationRecorded("orderId");
+}
+
+error_responses! {
+    CreateCancellationErrors = Command + [OrderNotFound, OrderAlreadyCancelled, OrderNotCancellable];
+}
+
+fn result_example() -> Value {
+    command_result("cancelled", "orderId", ORDER_ID, ORDER_PATH)
+}

@@ -1,0 +1,134 @@
+//! The route by which an ERP says that sales have changed. It is no command, because it only makes
+//! checks due, and a repeated request does no harm.
+
+use actix_web::{HttpResponse, web};
+use serde::Serialize;
+use serde_json::{Value, json};
+use utoipa::ToSchema;
+
+use super::annotations::errors::error_responses;
+use super::annotations::schemas::{self, SchemaFn, impl_schema, one_of};
+use super::http::body;
+use super::http::error::{ApiError, problem_of};
+use super::http::reader::Reader;
+use crate::body::{Body, List, Text};
+use crate::commands::named_order::MAX_REFERENCE;
+use crate::db::{Db, DbError};
+use crate::id::TenantId;
+use crate::order::verdicts::{self, Checking};
+use crate::problem::{Code, Problem};
+use crate::store::order_check::queue;
+
+/// Each reference is a write, for which the request holds a database connection.
+const MAX_REFERENCES: usize = 100;
+
+crate::body! {
+    /// The orders whose sales have changed.
+    struct CheckRequest {
+        /// The `reference` of each order, as in its messages.
+        references: List<Text<1, MAX_REFERENCE>, 1, MAX_REFERENCES>,
+    }
+}
+
+/// Request checks of orders
+///
+/// For an ERP whose sales have changed. The service reads these sales before any others, usually
+/// within a second, and however old the orders are. Odoo is read in its next poll.
+///
+/// The request changes no order, so it needs no `Idempotency-Key` and is safe to repeat.
+#[utoipa::path(
+    post,
+    path = "/v1/checks",
+    operation_id = "checksRequest",
+    tag = "orders",
+    request_body(content = CheckRequestSchema, example = json!({"references": ["web/1001"]})),
+    responses(
+        (status = 202, description = "The checks are due.", body = ChecksRequested, example = example),
+        RequestChecksErrors,
+    ),
+    security(("apiKey" = ["checks:write"])),
+)]
+pub async fn request_checks(
+    reader: Reader,
+    payload: web::Payload,
+) -> Result<HttpResponse, ApiError> {
+    reader.require("checks:write")?;
+
+    let state = &reader.state;
+    let config = &state.config;
+    let sent = body::read(
+        &reader.request,
+        payload,
+        config.max_body,
+        config.body_timeout,
+    )
+    .await?;
+    let sent = crate::json::parse(&sent)
+        .map_err(|malformed| Problem::new(Code::MalformedRequest, malformed.to_string()))?;
+    let CheckRequest { references } = CheckRequest::parse(&sent).map_err(Problem::invalid)?;
+
+    let requested = state
+        .write(&reader.caller.tenant_id, move |db, tenant_id| {
+            make_due(db, tenant_id, &references)
+        })
+        .await
+        .map_err(|error| problem_of(&reader.request, &error))?;
+    Ok(HttpResponse::Accepted().json(requested))
+}
+
+error_responses! {
+    RequestChecksErrors = Read + [
+        Forbidden,
+        MalformedRequest,
+        InvalidRequest,
+        RequestTimeout,
+        PayloadTooLarge,
+        UnsupportedMediaType,
+    ];
+}
+
+struct CheckRequestSchema;
+impl_schema!(
+    CheckRequestSchema,
+    schemas::input_name(CheckRequest::SCHEMA),
+    |components| components.input_object(CheckRequest::SCHEMA)
+);
+
+/// What has become of a request for checks.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct ChecksRequested {
+    #[schema(schema_with = CHECKING)]
+    checking: &'static str,
+    /// The references that belong to no order.
+    unknown_references: Vec<String>,
+}
+
+const CHECKING: SchemaFn = || {
+    let doc = "`interrupted`: the checks wait until the ERP can be read. `unsupported`: the \
+        connection does not report sales, so the request is ignored.";
+    one_of(Checking::TEXTS, doc)
+};
+
+fn make_due(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    references: &[String],
+) -> Result<ChecksRequested, DbError> {
+    let checking = verdicts::checking(db, tenant_id)?;
+
+    let unknown_references = if checking == Checking::Unsupported {
+        Vec::new()
+    } else {
+        queue::request(db, tenant_id, references)?
+    };
+
+    Ok(ChecksRequested {
+        checking: checking.as_str(),
+        unknown_references,
+    })
+}
+
+fn example() -> Value {
+    json!({"checking": "running", "unknownReferences": []})
+}

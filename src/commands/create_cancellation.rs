@@ -1,0 +1,57 @@
+//! `cancellations.create`: an ERP says that it has cancelled a sale. Unlike `orders.cancel`, this
+//! sends the ERP no message, and needs no scope that could change an order in any other way.
+
+use super::cancelled_at_erp::record_cancellation;
+use super::named_order::{self, MAX_REFERENCE};
+use super::{Command, Method, Spec};
+use crate::body::{Body, Text};
+use crate::idempotency::fingerprint::Intent;
+use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::idempotency::tx::Tx;
+use crate::problem::{Code, Problem};
+use crate::store::order::Fulfilment;
+
+crate::body! {
+    /// The order whose sale the ERP has cancelled.
+    #[rules(named_order::check)]
+    struct CancelledSale {
+        /// The id of the order. Either this or `reference` is required.
+        order_id: Option<Text<1, 64>>,
+        /// The `reference` of the order, as in its messages.
+        reference: Option<Text<1, MAX_REFERENCE>>,
+    }
+}
+
+/// The cancellation to record.
+#[derive(Clone, Debug)]
+pub struct CreateCancellation(CancelledSale);
+
+impl Command for CreateCancellation {
+    const SPEC: Spec = Spec {
+        name: "cancellations.create",
+        method: Method::Post,
+        route: "/v1/cancellations",
+        scope: "cancellations:write",
+        body: CancelledSale::SCHEMA,
+        body_may_be_empty: false,
+    };
+
+    fn parse(intent: &Intent) -> Result<CreateCancellation, Problem> {
+        intent.parse().map(CreateCancellation)
+    }
+
+    fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+        let body = self.0;
+        let order = named_order::lock(tx, body.order_id.as_deref(), body.reference.as_deref())?;
+
+        if order.fulfilment != Fulfilment::Open && !order.state().is_cancelled() {
+            let detail = "Goods of the order have shipped. The shop has to refund what the \
+                customer does not keep.";
+            return Err(
+                Problem::about_order(Code::OrderNotCancellable, detail, &order.order_id).into(),
+            );
+        }
+
+        record_cancellation(tx, order)
+    }
+}

@@ -1,0 +1,54 @@
+//! The order of a command that an ERP sends. The body names it by `orderId` or by `reference`.
+//!
+//! After a restore of our database, the shop sends its lost orders again, and they get new ids. The
+//! reference of an order with an `externalOrderId` stays the same, so that is what an ERP should keep.
+
+use super::lock_order;
+use crate::body::{Violations, code};
+use crate::id::OrderId;
+use crate::idempotency::response::CommandError;
+use crate::idempotency::tx::Tx;
+use crate::json::Json;
+use crate::problem::{Code, Problem};
+use crate::store::order::{self, OrderRow};
+
+/// No reference has more characters than this.
+pub const MAX_REFERENCE: usize = 1_000;
+
+/// Adds a violation unless the body has exactly one of `orderId` and `reference`.
+pub(super) fn check(body: &Json, violations: &mut Violations) {
+    if body.as_object().is_none() {
+        return;
+    }
+
+    match (body.get("orderId"), body.get("reference")) {
+        (None, None) => violations.add(
+            "/orderId",
+            code::REQUIRED,
+            "`orderId` or `reference` is required.",
+        ),
+        (Some(_), Some(_)) => violations.add(
+            "/orderId",
+            code::NOT_UNIQUE,
+            "Name the order either by `orderId` or by `reference`.",
+        ),
+        (Some(_), None) | (None, Some(_)) => {}
+    }
+}
+
+/// Loads the order that a [checked](check) body names, and locks it until the transaction ends.
+pub(super) fn lock(
+    tx: &mut Tx<'_>,
+    order_id: Option<&str>,
+    reference: Option<&str>,
+) -> Result<OrderRow, CommandError> {
+    let Some(reference) = reference else {
+        return lock_order(tx, &OrderId::from(order_id.unwrap_or_default()));
+    };
+
+    let Some(found) = order::by_reference(tx.db, &tx.request.tenant_id, reference)? else {
+        let detail = "There is no order with this reference.";
+        return Err(Problem::new(Code::OrderNotFound, detail).into());
+    };
+    lock_order(tx, &found.order_id)
+}

@@ -1,0 +1,99 @@
+//! Advice that depends on something which only the operator knows.
+//!
+//! A mug has come back. The service cannot know whether the customer wants the money, the same mug
+//! again or another size. So the issue asks, and each *choice* leads to one next step. The step is
+//! taken in the shop or in the ERP, and the service then sees its result. That is the difference
+//! from a [question](super::Answer), whose answer changes the order itself.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Issue, IssueCode};
+
+/// One way in which an operator can answer an issue, and the step that follows from it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Choice {
+    /// The text of the button, such as `Yes`.
+    pub answer: String,
+    /// The step, in lower case and without a full stop.
+    pub step: String,
+}
+
+impl Choice {
+    /// A choice from its answer and its step.
+    #[must_use]
+    pub fn new(answer: &str, step: &str) -> Choice {
+        Choice {
+            answer: answer.to_owned(),
+            step: step.to_owned(),
+        }
+    }
+}
+
+impl Issue {
+    /// Sets [`Params::choices`](super::Params::choices), each as an answer and its step. The issue's
+    /// detail should end with the question.
+    #[must_use]
+    pub fn choices(mut self, choices: &[(&str, &str)]) -> Issue {
+        self.params.choices = to_choices(choices);
+        self
+    }
+
+    /// The choices of this issue, or else those that every issue with its code has.
+    #[must_use]
+    pub fn offered_choices(&self) -> Vec<Choice> {
+        // An issue of version 0.1 has its advice in its text.
+        if self.params.text.is_some() {
+            return Vec::new();
+        }
+        if !self.params.choices.is_empty() {
+            return self.params.choices.clone();
+        }
+
+        to_choices(choices_of(self.code))
+    }
+}
+
+fn to_choices(choices: &[(&str, &str)]) -> Vec<Choice> {
+    choices
+        .iter()
+        .map(|(answer, step)| Choice::new(answer, step))
+        .collect()
+}
+
+/// The choices that do not depend on an order's figures. The code's text ends with their question.
+fn choices_of(code: IssueCode) -> &'static [(&'static str, &'static str)] {
+    match code {
+        IssueCode::OrderDeleted => &[("Yes", "choose Done"), ("No", "cancel the order here")],
+        IssueCode::OrderReopened => &[
+            ("Yes", "create a new order in the shop"),
+            ("No", "cancel the order in the shop again"),
+        ],
+        IssueCode::GoodsStopped => &[
+            ("Yes", "resume it where it was put on hold"),
+            ("No", "cancel it"),
+        ],
+        IssueCode::ReopenedInErp => &[
+            ("Yes", "reopen the order in the shop"),
+            ("No", "cancel the sale in the ERP again"),
+        ],
+        IssueCode::CancelledAfterShipping => &[
+            ("Yes", "confirm the sale in the ERP again"),
+            ("No", "book the return in the ERP once the goods are back"),
+        ],
+        IssueCode::GoodsReturned => &[
+            (
+                "The money",
+                "refund those goods in the shop, with their quantities",
+            ),
+            (
+                "The same goods again",
+                "send them on the same line of the sale",
+            ),
+            (
+                "Other goods in exchange",
+                "refund nothing, and accept the difference once the sale has them as a free line",
+            ),
+        ],
+        _ => &[],
+    }
+}

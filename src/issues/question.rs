@@ -1,0 +1,68 @@
+//! Questions. Where the service cannot know what was meant, it raises an issue with a button for
+//! each answer.
+//!
+//! A question is an [`IssueCode`] that has [answers](IssueCode::answers). Only an answer closes it,
+//! and *Done* does not. [`crate::order::questions`] says what each answer does to the order.
+
+use super::IssueCode;
+
+crate::token_enum! {
+    /// What an operator can answer. The texts appear in the API, so they can never change.
+    pub enum Answer {
+        /// The refund's money went back through the payment provider's dashboard.
+        Dashboard = "dashboard",
+        /// The refund's money went back by bank transfer, or in cash.
+        Bank = "bank",
+        /// The refund's money has not gone back.
+        NotReturned = "none",
+        /// The refund's money is never going to go back, for example because of a voucher.
+        NeverReturned = "never",
+        /// The refund only records the reversal in the shop.
+        SameMoney = "same_money",
+        /// The customer has got both the refund and the reversal.
+        SeparateMoney = "separate_money",
+        /// The refund is for pieces that the customer has received, so the rest still ships.
+        Shipped = "shipped",
+        /// The refund is for pieces that have not left, and they are not shipped.
+        Unshipped = "unshipped",
+    }
+}
+
+impl Answer {
+    /// The text of the answer's button.
+    #[must_use]
+    pub fn label(self) -> &'static str {
+        match self {
+            Answer::Dashboard => "Returned in the provider's dashboard",
+            Answer::Bank => "Returned by bank or in cash",
+            Answer::NotReturned => "Not returned",
+            Answer::NeverReturned => "It will not be returned",
+            Answer::SameMoney => "The same money",
+            Answer::Shipped => "For delivered goods: ship the rest",
+            Answer::Unshipped => "For goods that have not left",
+            Answer::SeparateMoney => "The customer has got both",
+        }
+    }
+}
+
+impl IssueCode {
+    /// The answers to an issue with this code. There are none unless the issue is a question.
+    #[must_use]
+    pub fn answers(self) -> &'static [Answer] {
+        use Answer as A;
+
+        match self {
+            IssueCode::RefundReturnUnknown => &[A::Dashboard, A::Bank, A::NotReturned],
+            IssueCode::RefundNotReturned => &[A::Dashboard, A::Bank, A::NeverReturned],
+            IssueCode::RefundMayBeReversal => &[A::SameMoney, A::SeparateMoney],
+            IssueCode::RefundedGoodsUnclear => &[A::Shipped, A::Unshipped],
+            _ => &[],
+        }
+    }
+
+    /// Whether the issue is a question, which only an answer closes.
+    #[must_use]
+    pub fn is_question(self) -> bool {
+        !self.answers().is_empty()
+    }
+}

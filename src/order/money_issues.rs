@@ -1,0 +1,320 @@
+//! The issues about money that the shop's status does not prove: payments that may have been taken
+//! back, and refunds that may not have gone back. This module has no I/O and no clock.
+//!
+//! The subject of each question about a refund is our id of that refund.
+
+use model::comparison::{Comparison, DifferenceKind, outgoing_left_to_staff};
+use model::ledger::{Fulfilment, Ledger, LedgerEvent, RefundEntry, Stop};
+use model::order::diff::{ChangedField, OrderChange};
+use model::refund::ReturnedVia;
+use rust_decimal::Decimal;
+
+use super::decision::issue_about_amount;
+use super::differences::format_money;
+use crate::connectors::Capabilities;
+use crate::issues::{Issue, IssueCode, IssueList};
+use crate::money::{Currency, exact};
+
+/// Raises the issue of a paid order that goes on hold after it has shipped, and ends that issue
+/// when a reversal is recorded.
+///
+/// Such a hold stops no goods. But payment plugins set it when the customer disputes the payment,
+/// and the shop never reports how the dispute ends.
+pub fn on_event(issues: &mut IssueList, event: &LedgerEvent, ledger: &Ledger) {
+    const CODE: IssueCode = IssueCode::PaymentInDoubt;
+
+    if matches!(event, LedgerEvent::PaymentReversed(..)) {
+        issues.set(CODE, None);
+        return;
+    }
+
+    // Any event can end the last open goods of a held order. A recorded reversal explains the hold.
+    let is_new_hold = matches!(event, LedgerEvent::Held(true));
+    let is_unexplained = is_new_hold || ledger.reversals().is_empty();
+    if !is_unexplained || !may_be_disputed(ledger) {
+        return;
+    }
+
+    // While goods are open, the issue of those stopped goods offers the reversal.
+    let is_all_shipped = ledger.fulfilment() == Fulfilment::Shipped && ledger.has_nothing_open();
+    let mut known = issues.0.iter();
+    let is_reported = known.any(|(issue, _)| issue.code == IssueCode::GoodsStopped);
+    if is_all_shipped && !is_reported {
+        issues.raise(Issue::new(CODE));
+    }
+}
+
+/// Gives the issue of a paid order the `detail`, followed by the offer to record a reversal. The
+/// issue's amount is what the customer could have taken back.
+#[must_use]
+pub fn offering_reversal(issue: Issue, detail: &str, ledger: &Ledger) -> Issue {
+    let issue = issue.detail(&format!(
+        "{detail} If the customer has taken the money back, record the reversal, and refund nothing."
+    ));
+
+    match Currency::from_code(&ledger.order().currency) {
+        Some(currency) => issue.amount(ledger.balance().net_paid(), currency),
+        None => issue,
+    }
+}
+
+/// Whether a dispute can be the reason for the order's hold.
+pub(super) fn may_be_disputed(ledger: &Ledger) -> bool {
+    let balance = ledger.balance();
+
+    // The inbox also holds an order that the shop calls refunded, although a part of it remains.
+    let is_refunded_in_shop = balance.total.is_some_and(|total| balance.refunded >= total);
+
+    // An unpaid rest is the first reason to stop the goods, but it does not explain the hold.
+    let is_stopped_for_money = matches!(
+        ledger.stop(),
+        Some(Stop::OnHold | Stop::Underpaid | Stop::PaymentReversed)
+    );
+
+    ledger.on_hold()
+        && is_stopped_for_money
+        && balance.net_paid() > Decimal::ZERO
+        && !is_refunded_in_shop
+}
+
+/// Raises the issues about reversals and unreturned refunds, and ends those whose cause is gone.
+/// `about_goods` is the sentence that says what happens to the goods of an order that may not ship.
+pub(super) fn review(issues: &mut IssueList, ledger: &Ledger, about_goods: &str) {
+    if !may_be_disputed(ledger) {
+        issues.set(IssueCode::PaymentInDoubt, None);
+    }
+
+    issues.replace(&[IssueCode::RefundMayBeReversal], may_be_reversals(ledger));
+    let asks_for_same_money = issues.has_open(&[IssueCode::RefundMayBeReversal]);
+
+    // Until that question is answered, nobody knows what the customer owes.
+    let mut reversed = None;
+    if !asks_for_same_money {
+        reversed = payment_reversed(ledger, about_goods);
+    }
+    issues.set(IssueCode::PaymentReversed, reversed);
+
+    // A question about a refund's money goes, open or closed, when the ledger has another answer.
+    issues.0.retain(|(issue, _)| {
+        let via = ledger.refund(&issue.subject).map(RefundEntry::returned_via);
+        match issue.code {
+            IssueCode::RefundReturnUnknown => {
+                via == Some(ReturnedVia::Unknown) && !asks_for_same_money
+            }
+            IssueCode::RefundNotReturned => via == Some(ReturnedVia::NotAtAll),
+            _ => true,
+        }
+    });
+    issues.replace(&[IssueCode::RefundNotReturned], not_returned(ledger));
+}
+
+/// The issue of money that the customer owes again after a reversal.
+fn payment_reversed(ledger: &Ledger, about_goods: &str) -> Option<Issue> {
+    if ledger.reversals().is_empty() {
+        return None;
+    }
+    let due = ledger.payment_due()?;
+
+    // A cancelled order owes only what has gone back twice: as a refund, and as a reversal.
+    let amount = if ledger.stop() == Some(Stop::Cancelled) {
+        -ledger.balance().net_paid()
+    } else {
+        due
+    };
+    if amount <= Decimal::ZERO {
+        return None;
+    }
+
+    let issue = issue_about_amount(IssueCode::PaymentReversed, amount, ledger);
+    Some(issue.detail(about_goods))
+}
+
+/// A question for each refund that may only record a reversal in the shop.
+///
+/// A customer pays 100 and charges it back. Staff note that in the shop as a manual refund of 100.
+/// If the ledger counted both, the customer would seem to have got 200.
+fn may_be_reversals(ledger: &Ledger) -> Vec<Issue> {
+    let balance = ledger.balance();
+    let has_unexplained_reversal = balance.reversed > balance.unreturned && !balance.is_paid();
+    if !has_unexplained_reversal {
+        return Vec::new();
+    }
+
+    let mut questions = Vec::new();
+    for refund in ledger.refunds() {
+        // The gateway and the bank move money of their own, so such a refund is no chargeback.
+        let may_be_same_money = matches!(
+            refund.returned_via(),
+            ReturnedVia::Unknown | ReturnedVia::Dashboard
+        );
+        if may_be_same_money && !refund.moved().is_zero() {
+            let code = IssueCode::RefundMayBeReversal;
+            questions.extend(about_refund(code, refund, refund.refund.amount, ledger));
+        }
+    }
+
+    questions
+}
+
+/// A question for each refund whose money the customer has yet to get.
+fn not_returned(ledger: &Ledger) -> Vec<Issue> {
+    let mut left = ledger.balance().still_to_return();
+
+    // A reversal may have taken the money of some refunds. A refund of exactly the rest is the one
+    // that it has not.
+    let mut refunds: Vec<&RefundEntry> = ledger.refunds().iter().collect();
+    refunds.sort_by_key(|refund| refund.unreturned() != left);
+
+    let mut questions = Vec::new();
+    for refund in refunds {
+        let owed = refund.unreturned().min(left);
+
+        // What a reversal has left of a refund is certain only once the other refunds are returned.
+        let is_partial = owed < refund.unreturned();
+        if owed.is_zero() || (is_partial && !questions.is_empty()) {
+            continue;
+        }
+
+        left -= owed;
+        let code = IssueCode::RefundNotReturned;
+        let question = about_refund(code, refund, owed, ledger);
+        questions.extend(question.map(|question| warn_of_won_dispute(question, ledger)));
+    }
+
+    questions
+}
+
+/// Adds a warning to the question about an unreturned refund, if that refund may be owed to nobody.
+///
+/// Staff note a chargeback of 100 in the shop as a manual refund, and later win the dispute. The
+/// ledger then has 100 to return, although the customer keeps the goods.
+fn warn_of_won_dispute(question: Issue, ledger: &Ledger) -> Issue {
+    if ledger.reversals().is_empty() || ledger.state().is_cancelled() {
+        return question;
+    }
+
+    question.detail(
+        "If that refund only records a chargeback whose money has since come back to you, return \
+         nothing, and delete the refund in the shop. Otherwise the customer is owed that money.",
+    )
+}
+
+/// A question about `amount` of a refund. `None` for a refund that was booked by hand, because no
+/// answer could change it.
+pub(super) fn about_refund(
+    code: IssueCode,
+    refund: &RefundEntry,
+    amount: Decimal,
+    ledger: &Ledger,
+) -> Option<Issue> {
+    let refund_id = refund.id.as_ref()?;
+    let question = issue_about_amount(code, amount, ledger);
+
+    Some(question.subject(refund_id).value(refund.name()))
+}
+
+/// The issue that asks an operator to correct a payout which the ERP has booked by itself.
+///
+/// A webhook ERP books the money of a refund when it gets that refund. No message tells it that
+/// this money has not gone back after all, or has gone back later.
+pub(super) fn payout_by_hand(
+    before: &Ledger,
+    after: &Ledger,
+    event: &LedgerEvent,
+    erp: Capabilities,
+) -> Option<Issue> {
+    let LedgerEvent::RefundReturned(refund_id, _) = event else {
+        return None;
+    };
+    let old = before.refund(refund_id)?;
+    let new = after.refund(refund_id)?;
+    if !erp.follows_desired_state || old.moved() == new.moved() {
+        return None;
+    }
+
+    let change = OrderChange {
+        field: ChangedField::Payout,
+        line: old.name().to_owned(),
+        old: format_money(old.moved(), after),
+        new: format_money(new.moved(), after),
+    };
+    let issue = Issue::new(IssueCode::ChangeRejected)
+        .detail("No message tells this kind of ERP how a refund's money went back.")
+        .changes(&[change]);
+    Some(issue)
+}
+
+/// Whether `cause` is the issue of a stopped payout, and net paid differs by more than that.
+///
+/// A payout of 30 is stopped, so the ERP has 30 too much. If it has 130 too much, the other 100 are
+/// a difference of their own, unless staff have yet to book as much in refunds and reversals.
+pub(super) fn is_gap_beyond_stopped_payout(
+    cause: &Issue,
+    comparison: &Comparison,
+    ledger: &Ledger,
+) -> bool {
+    if cause.code != IssueCode::PayoutStopped {
+        return false;
+    }
+    let Some(stopped) = cause.params.amount.as_deref().and_then(exact) else {
+        return false;
+    };
+
+    let minor_digits = ledger.order().minor_digits();
+    let books = comparison.books.as_ref();
+    let rounding = books.map_or(Decimal::ZERO, |books| books.tolerance(minor_digits));
+    let explained = stopped + outgoing_left_to_staff(ledger, comparison) + rounding;
+
+    let mut differences = comparison.differences.iter();
+    differences.any(|one| one.kind == DifferenceKind::NetPaid && one.gap().abs() > explained)
+}
+
+#[cfg(test)]
+mod tests {
+    use model::body::Body;
+    use model::ledger::{ReversedPayment, StateEvent};
+
+    use super::*;
+
+    fn parse<T: Body>(text: &str) -> T {
+        T::parse(&crate::json::parse(text.as_bytes()).unwrap()).unwrap()
+    }
+
+    fn paid(id: &str) -> LedgerEvent {
+        let payment = parse(r#"{"orderId":"o","currency":"EUR","amount":"100","method":"card"}"#);
+        LedgerEvent::Paid(id.to_owned(), payment)
+    }
+
+    #[test]
+    fn a_won_dispute_warns_against_returning_the_refund_that_recorded_it() {
+        const WARNING: &str = "return nothing, and delete the refund in the shop";
+
+        let order = parse(
+            r#"{"customerId":"c","currency":"EUR","totals":{"gross":"100"},"items":[
+            {"lineId":"1","sku":"A","qty":1,"total":"100"}]}"#,
+        );
+        let refund = r#"{"orderId":"o","currency":"EUR","amount":"100","returnedVia":"none"}"#;
+
+        let mut ledger = Ledger::new(order);
+        for event in [
+            LedgerEvent::State(StateEvent::Exported),
+            paid("first"),
+            LedgerEvent::Refunded("r".to_owned(), parse(refund)),
+        ] {
+            ledger = ledger.apply(&event).unwrap();
+        }
+        assert!(!not_returned(&ledger)[0].text().contains(WARNING));
+
+        let payment = ReversedPayment {
+            id: Some("first".to_owned()),
+            reference: None,
+            amount: Decimal::ONE_HUNDRED,
+        };
+        let reversal = parse(r#"{"reference":"dispute","amount":"100"}"#);
+        let chargeback = LedgerEvent::PaymentReversed(payment, reversal);
+        for event in [chargeback, paid("won")] {
+            ledger = ledger.apply(&event).unwrap();
+        }
+        assert!(not_returned(&ledger)[0].text().contains(WARNING));
+    }
+}

@@ -1,0 +1,318 @@
+//! The texts about tax that differs, and about drafts that have failed the check before posting.
+//! This module has no I/O and no clock.
+
+use model::booking::{Flaw, MissingSetting};
+use model::comparison::{Comparison, Difference, DifferenceKind};
+use model::ledger::{DocumentKind, Ledger};
+use model::tax::TaxByRate;
+use rust_decimal::Decimal;
+
+use super::advice::AdviceText;
+use super::differences::format_money;
+use crate::issues::{Choice, Issue, IssueCode};
+
+/// A sentence with the figures of a difference in tax.
+pub(super) fn state_figures(difference: &Difference, ledger: &Ledger) -> Option<String> {
+    if difference.kind == DifferenceKind::RefundTax {
+        return state_refund(difference.name.as_deref(), ledger);
+    }
+
+    Some(format!(
+        "The tax at {} % is {} in the shop and {} in the ERP.",
+        difference.name.as_deref()?,
+        format_money(difference.shop?, ledger),
+        format_money(difference.erp?, ledger),
+    ))
+}
+
+fn state_refund(name: Option<&str>, ledger: &Ledger) -> Option<String> {
+    let credits = ledger.credit_taxes()?;
+    let credit = credits.iter().find(|credit| {
+        let entry = credit.refund;
+        let shops_id = entry.refund.external_refund_id.as_deref();
+        credit.is_unexplained && shops_id.or(entry.id.as_deref()) == name
+    })?;
+
+    Some(format!(
+        "The shop states that a refund of {} includes {}, but its lines imply {}.",
+        format_money(credit.refund.credited(), ledger),
+        describe(&credit.tax, ledger),
+        describe(&credit.implied, ledger),
+    ))
+}
+
+/// `1.90 EUR of tax at 19 % and 0.70 EUR of tax at 7 %`, or `no tax`.
+fn describe(tax: &TaxByRate, ledger: &Ledger) -> String {
+    let mut rates: Vec<String> = tax
+        .iter()
+        .map(|(rate, amount)| format!("{} of tax at {rate} %", format_money(amount, ledger)))
+        .collect();
+    if rates.is_empty() {
+        return "no tax".to_owned();
+    }
+
+    rates.reverse();
+    rates.join(" and ")
+}
+
+/// What to do about tax that differs. Either side can be the wrong one, so the advice asks.
+///
+/// A firm hands in its VAT number late, and the shop refunds the 21.79 of tax in 130.75. No credit
+/// note for goods can say that. So staff cancel the draft credit note, reverse the invoice, and write
+/// a new one of 108.96 without tax. Nothing posted is changed, which an audit trail would forbid.
+pub(super) fn advice(comparison: &Comparison, ledger: &Ledger) -> AdviceText {
+    let documents = comparison
+        .books
+        .as_ref()
+        .map_or(&[][..], |books| &books.documents);
+    let has = |kind, is_posted| {
+        let mut all = documents.iter();
+        all.any(|document| document.kind == kind && document.posted == is_posted)
+    };
+    let has_draft_credit = has(DocumentKind::CreditNote, false);
+    let has_credit = has_draft_credit || has(DocumentKind::CreditNote, true);
+    let is_about_refund = comparison.has(DifferenceKind::RefundTax);
+
+    let correct_invoice = if has(DocumentKind::Invoice, false) {
+        "correct the taxes of the draft invoice"
+    } else if has(DocumentKind::Invoice, true) {
+        "reverse the invoice in full, and write it again with the right taxes"
+    } else {
+        "correct the taxes of the sale, or of its invoice while that is a draft"
+    };
+
+    let correction = if is_about_refund && has_draft_credit {
+        format!("cancel the refund's draft credit note, then {correct_invoice}")
+    } else if has_credit && !is_about_refund {
+        "correct the document that has the wrong tax, which means reversing it and writing it \
+         again if it is posted"
+            .to_owned()
+    } else {
+        correct_invoice.to_owned()
+    };
+
+    let acceptance = if is_about_refund && has_draft_credit {
+        "accept the difference, and post the credit note yourself"
+    } else {
+        "accept the difference"
+    };
+
+    let goal = goal(comparison, ledger);
+    AdviceText {
+        text: "Is the shop's tax right?".to_owned(),
+        choices: vec![
+            Choice::new("Yes", &format!("{correction}, {goal}")),
+            Choice::new("No", acceptance),
+        ],
+    }
+}
+
+/// What the documents have to come to, as the end of a sentence.
+fn goal(comparison: &Comparison, ledger: &Ledger) -> String {
+    let in_shop = comparison.taxes.iter().map(|tax| (tax.rate, tax.shop));
+    let tax = describe(&in_shop.collect(), ledger);
+
+    match comparison.shop_net_sale {
+        Some(net_sale) => format!(
+            "so that invoices less credit notes come to {} with {tax}",
+            format_money(net_sale, ledger)
+        ),
+        None => format!("so that invoices less credit notes have {tax}"),
+    }
+}
+
+/// The issue of a draft that has failed the check before posting.
+///
+/// A missing setting gives an issue about the connection, whose subject and text are the same for
+/// every order that waits for that setting.
+pub(super) fn issue_of_flaw(kind: DocumentKind, flaw: &Flaw, ledger: &Ledger) -> Issue {
+    let money = |amount: &Decimal| format_money(*amount, ledger);
+    let draft = match kind {
+        DocumentKind::Invoice => "Its invoice stays a draft",
+        DocumentKind::CreditNote => "A credit note stays a draft",
+    };
+
+    let (subject, detail) = match flaw {
+        Flaw::MissingSetting(setting) => return issue_of_setting(setting),
+        // Version 0.3 raised this issue without a subject, and an operator may have closed it.
+        Flaw::Total { expected, found } => (
+            "",
+            format!(
+                "{draft}: the ERP has {} where the shop has {}. Correct and post it.",
+                money(found),
+                money(expected),
+            ),
+        ),
+        Flaw::Tax {
+            rate,
+            expected,
+            found,
+        } => (
+            "tax",
+            format!(
+                "{draft}: the tax at {rate} % is {} in the shop and {} in the ERP. Correct and \
+                 post it.",
+                money(expected),
+                money(found),
+            ),
+        ),
+        Flaw::OtherBuyer { addressee } => (
+            "buyer",
+            format!(
+                "{draft}: it is addressed to {addressee}, who is not the order's buyer. Give it \
+                 the right customer, or post it yourself if that is meant."
+            ),
+        ),
+        Flaw::NoVatNumber { country } => (
+            "vat-number",
+            format!(
+                "{draft}: the order goes to {country} free of tax, and has no VAT number. Enter \
+                 the buyer's VAT number in the ERP, and give the draft's lines the tax for such a \
+                 supply. The service then posts it, on the revenue account of that tax."
+            ),
+        ),
+    };
+
+    Issue::new(IssueCode::InvoicingIncomplete)
+        .subject(subject)
+        .detail(&detail)
+}
+
+fn issue_of_setting(setting: &MissingSetting) -> Issue {
+    let issue = Issue::new(IssueCode::SettingMissing);
+
+    match setting {
+        MissingSetting::TaxFreeReason { scope } => {
+            let rate = if scope.is_empty() {
+                "0".to_owned()
+            } else {
+                format!("{scope}:0")
+            };
+            issue
+                .subject("tax-free")
+                .value("no reason is known why some orders are free of tax")
+                .detail(&format!(
+                    "Run 'erp set' again with --tax {rate}=ID, or with --seller-charges-no-tax if \
+                     you never charge tax. 'erp check' lists the taxes of 0 %"
+                ))
+        }
+        MissingSetting::RevenueAccount {
+            rate,
+            product,
+            account,
+        } => issue
+            .subject(&format!("revenue-account {rate}"))
+            .value(&format!(
+                "revenue of '{product}' at {rate} % would be booked on '{account}', which belongs \
+                 to another rate"
+            ))
+            .detail(&format!(
+                "Give the product the right account in the ERP, and choose Check again. For \
+                 shipping, fees or discounts, make a product for that rate, and run 'erp set' again \
+                 with an option such as --shipping-sku {rate}=CODE. To keep the account, use \
+                 --accept-revenue-account {rate}"
+            )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::body::Body;
+    use model::comparison::{ComparisonContext, compare};
+    use model::ledger::{LedgerEvent, StateEvent};
+    use model::sale::{
+        DocumentDetails, DocumentOrigin, DocumentStatus, ErpId, Sale, SaleBooks, SaleDocument,
+    };
+
+    use super::*;
+    use crate::order::differences::issues_of;
+
+    fn parse<T: Body>(text: &str) -> T {
+        T::parse(&crate::json::parse(text.as_bytes()).unwrap()).unwrap()
+    }
+
+    /// An order of 130.75, of which the shop has refunded only the tax.
+    fn refunded_tax() -> Ledger {
+        let order = parse(
+            r#"{"customerId":"c","currency":"EUR","totals":{"gross":"130.75"},"items":[
+            {"lineId":"1","sku":"A","qty":1,"total":"108.96","taxes":[{"rate":20,"amount":"21.79"}]}]}"#,
+        );
+        let refund = parse(
+            r#"{"orderId":"o","currency":"EUR","amount":"21.79","externalRefundId":"9",
+            "items":[{"lineId":"1","qty":0,"amount":"21.79"}],"taxes":[{"rate":20,"amount":"21.79"}]}"#,
+        );
+
+        let exported = Ledger::new(order).apply(&LedgerEvent::State(StateEvent::Exported));
+        let refunded = LedgerEvent::Refunded("r".to_owned(), refund);
+        exported.unwrap().apply(&refunded).unwrap()
+    }
+
+    /// A document with its total and its tax at 20 %, in cents. A total below zero is a credit note.
+    fn document((cents, tax, status): (i64, i64, DocumentStatus)) -> SaleDocument {
+        let taxes = [(Decimal::from(20), Decimal::new(tax, 2))];
+
+        SaleDocument {
+            id: ErpId(cents.to_string()),
+            kind: if cents < 0 {
+                DocumentKind::CreditNote
+            } else {
+                DocumentKind::Invoice
+            },
+            origin: DocumentOrigin::Sale,
+            number: None,
+            status,
+            was_posted: status == DocumentStatus::Posted,
+            is_collective: false,
+            day: None,
+            total: Decimal::new(cents.abs(), 2),
+            taxes: Some(taxes.into_iter().collect()),
+            details: DocumentDetails::default(),
+        }
+    }
+
+    fn texts(documents: &[(i64, i64, DocumentStatus)]) -> Vec<String> {
+        let ledger = refunded_tax();
+        let sale = Sale {
+            books: Some(SaleBooks {
+                documents: documents.iter().copied().map(document).collect(),
+                ..SaleBooks::default()
+            }),
+            ..Sale::default()
+        };
+
+        let comparison = compare(&ledger, &sale, &ComparisonContext::default());
+        let issues = issues_of(&comparison, &ledger);
+        issues.iter().map(Issue::text).collect()
+    }
+
+    #[test]
+    fn a_refund_of_only_the_tax_has_one_issue_until_its_advice_is_followed() {
+        use DocumentStatus::{Cancelled, Draft, Posted};
+        const GOAL: &str = "so that invoices less credit notes come to 108.96 EUR with no tax.";
+        let invoice = (13075, 2179, Posted);
+
+        for (documents, step) in [
+            (
+                vec![invoice, (-2179, 363, Draft)],
+                "Yes: cancel the refund's draft credit note, then reverse the invoice in full",
+            ),
+            (
+                vec![invoice, (-2179, 363, Cancelled)],
+                "Yes: reverse the invoice in full",
+            ),
+            (
+                vec![invoice, (-13075, 2179, Posted), (13075, 2179, Draft)],
+                "Yes: correct the taxes of the draft invoice",
+            ),
+        ] {
+            let texts = texts(&documents);
+            assert_eq!(texts.len(), 1, "{texts:?}");
+            for part in ["but its lines imply 3.63 EUR of tax at 20 %.", step, GOAL] {
+                assert!(texts[0].contains(part), "{part}: {texts:?}");
+            }
+        }
+
+        let corrected = [invoice, (-13075, 2179, Posted), (10896, 0, Posted)];
+        assert_eq!(texts(&corrected), [""; 0]);
+    }
+}

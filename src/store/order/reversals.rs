@@ -1,0 +1,97 @@
+//! The column `orders.reversals`: the chargebacks and other reversals of an order's payments.
+
+use diesel::prelude::*;
+use model::ledger::ReversalEntry;
+use model::payment::Reversal;
+use serde::{Deserialize, Serialize};
+
+use super::OrderRow;
+use crate::body::Body;
+use crate::db::schema::orders;
+use crate::db::{Db, DbError, Timestamp};
+use crate::id::TenantId;
+use crate::on_db;
+
+/// One reversal, and who has recorded it. The names of the fields are stored, so they are frozen.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StoredReversal {
+    /// Our id of the payment. The payment that was booked by hand has none.
+    pub payment_id: Option<String>,
+    /// The client that reported it.
+    pub client_id: String,
+    /// The operation that recorded it.
+    pub operation_id: String,
+    /// The normalised request body.
+    pub document: String,
+    /// When it was recorded.
+    pub created_at: Timestamp,
+}
+
+impl StoredReversal {
+    /// The reversal as the ledger has it.
+    pub fn entry(&self) -> Result<ReversalEntry, DbError> {
+        Ok(ReversalEntry {
+            payment_id: self.payment_id.clone(),
+            reversal: super::read(&self.document)?,
+        })
+    }
+}
+
+impl OrderRow {
+    /// The reversals of this order's payments, oldest first.
+    pub fn stored_reversals(&self) -> Result<Vec<StoredReversal>, DbError> {
+        let Some(json) = &self.reversals else {
+            return Ok(Vec::new());
+        };
+
+        serde_json::from_str(json).map_err(|_| {
+            DbError::Bug(format!(
+                "the reversals of order {} cannot be read",
+                self.order_id
+            ))
+        })
+    }
+}
+
+/// Adds a reversal to a locked order.
+pub fn add(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+    reversal: StoredReversal,
+) -> Result<(), DbError> {
+    let mut reversals = order.stored_reversals()?;
+    reversals.push(reversal);
+
+    save(db, tenant_id, order, &reversals)
+}
+
+/// Removes the reasons from the reversals of a locked order, because free text can name a person.
+pub fn erase_reasons(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<(), DbError> {
+    let mut reversals = order.stored_reversals()?;
+    if reversals.is_empty() {
+        return Ok(());
+    }
+
+    for stored in &mut reversals {
+        let kept = Reversal {
+            reason: None,
+            ..stored.entry()?.reversal
+        };
+        stored.document = kept.to_json().to_string();
+    }
+
+    save(db, tenant_id, order, &reversals)
+}
+
+fn save(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+    reversals: &[StoredReversal],
+) -> Result<(), DbError> {
+    let json = serde_json::json!(reversals).to_string();
+    let row = orders::table.find((tenant_id, &order.order_id));
+    on_db!(db, conn => diesel::update(row).set(orders::reversals.eq(json)).execute(conn))?;
+    Ok(())
+}

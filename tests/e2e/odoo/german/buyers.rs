@@ -1,0 +1,72 @@
+//! An invoice names only its buyer.
+
+use serde_json::json;
+
+use crate::odoo::shop::{MUG, Shop};
+use support::world::{World, on_postgres};
+
+impl Shop<'_> {
+    /// The names that Odoo prints on the order's invoice and on its parcel.
+    fn printed_names(&self) -> [String; 2] {
+        let odoo = &self.tenant.odoo;
+        let name = "(SELECT complete_name FROM res_partner WHERE id = partner_id)";
+        let parcel = self.tenant.newest_transfer(&self.number());
+
+        [
+            self.documents_table(),
+            format!("stock_picking WHERE id = {parcel}"),
+        ]
+        .map(|table| odoo.lines(name, &table).concat())
+    }
+
+    /// The id of the customer who owes the order's invoice.
+    fn invoiced_customer(&self) -> String {
+        let odoo = &self.tenant.odoo;
+        odoo.lines("commercial_partner_id", &self.documents_table())
+            .concat()
+    }
+
+    /// A customer with the address `phone@example.com` buys a mug, and the warehouse ships it.
+    async fn sell_by_phone(&mut self, first_name: &str, last_name: &str) {
+        self.begin_order();
+        self.set_buyer(first_name, last_name, "phone@example.com");
+        self.order_and_ship(MUG, 1).await;
+        self.expect_books("17.80 8400/19% | 17.80", &[]);
+    }
+}
+
+on_postgres! {
+    async fn two_people_with_one_email_address_are_two_customers(world: World) {
+        let mut shop = Shop::with_german_books(&world);
+        shop.sell_by_phone("Anna", "Müller").await;
+        let anna = shop.invoiced_customer();
+
+        shop.sell_by_phone("Bernd", "Zweiter").await;
+        assert_eq!(shop.printed_names(), ["Bernd Zweiter"; 2]);
+        let bernd = shop.invoiced_customer();
+
+        // Both come back, and write their names a little differently.
+        for (first_name, last_name, customer) in [("anna", "Mueller", anna), ("Bernd K.", "Zweiter", bernd)] {
+            shop.sell_by_phone(first_name, last_name).await;
+            assert_eq!(shop.invoiced_customer(), customer, "{first_name} {last_name}");
+        }
+    }
+
+    async fn an_invoice_for_somebody_else_stays_a_draft(world: World) {
+        let mut shop = Shop::with_german_books(&world);
+        shop.buy_unpaid(&[(MUG, 1)]).await;
+        shop.set_status("processing").await;
+
+        let buyer = shop.tenant.odoo.id("res_partner WHERE name = 'Ines Inklusive'");
+        let stranger = shop.tenant.create("res.partner", &json!({"name": "Otto Fremd"}));
+        shop.tenant.change("sale.order", "true", &json!({"partner_invoice_id": stranger}));
+        shop.ship(1).await;
+        shop.expect_books("17.80 draft 8400/19% | ", &["invoicing_incomplete"]);
+        shop.expect_advice(&["addressed to Otto Fremd", "Give it the right customer"]).await;
+
+        shop.write_document(&json!({"partner_id": buyer}));
+        shop.settle().await;
+        shop.expect_books("17.80 8400/19% | ", &[]);
+        assert_eq!(shop.printed_names(), ["Ines Inklusive"; 2]);
+    }
+}

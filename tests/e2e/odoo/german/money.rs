@@ -1,0 +1,120 @@
+//! The shop's status does not prove that money has moved, so the service asks before it books any.
+
+use serde_json::json;
+
+use crate::odoo::shop::{MUG, Shop};
+use support::world::{World, on_postgres};
+
+const INVOICED: &str = "17.80 8400/19%";
+const CREDITED: &str = "17.80 8400/19%, -5.00 8400/19%";
+
+impl Shop<'_> {
+    /// An operator records that the customer has charged the order's payment of 17.80 back.
+    async fn record_chargeback(&self) {
+        let payments = self.world.rows(&format!(
+            "SELECT payment_id FROM payments WHERE order_id = '{}'",
+            self.order_id()
+        ));
+        let id = payments[0]["payment_id"].as_str().expect("text");
+
+        let path = format!("/v1/payments/{id}/reverse");
+        let reversal = json!({"reference": "dp_1", "amount": "17.80"});
+        self.operator().post(&path, id, &reversal).await.expect(200);
+        self.settle().await;
+    }
+
+    /// The accountant books money that has gone to the customer, with the sale's number in its memo.
+    async fn book_outgoing(&self, amount: &str) {
+        let odoo = &self.tenant.odoo;
+        let customer = odoo.id(&format!(
+            "res_partner WHERE id IN (SELECT commercial_partner_id FROM {})",
+            self.documents_table()
+        ));
+        let sale = odoo.lines("name", "sale_order").pop().expect("a sale");
+
+        let payment = json!({
+            "payment_type": "outbound", "partner_id": customer, "amount": amount,
+            "memo": format!("{sale} by hand"),
+        });
+        self.tenant.create("account.payment", &payment);
+        self.tenant.press("account.payment", "action_post");
+        self.settle().await;
+    }
+
+    /// A mug ships, and staff press *Refund manually* for 5.00.
+    async fn sell_and_refund_manually(&mut self) {
+        self.buy_and_ship(MUG, 1).await;
+        self.refund_manually("5.00", &[]).await;
+        self.expect_books(&format!("{CREDITED} | 17.80"), &["refund_return_unknown"]);
+    }
+}
+
+on_postgres! {
+    async fn the_payout_of_a_manual_refund_waits_for_an_answer(world: World) {
+        let mut shop = Shop::with_german_books(&world);
+
+        // The money has not gone back at first, and then does through the provider's dashboard.
+        shop.sell_and_refund_manually().await;
+        shop.answer("none").await;
+        shop.expect_books(&format!("{CREDITED} | 17.80"), &["refund_not_returned"]);
+        shop.answer("dashboard").await;
+        shop.expect_books(&format!("{CREDITED} | 17.80, -5.00"), &[]);
+        shop.expect_agreement();
+
+        // A transfer does not leave the card journal, and is the accountant's to book.
+        shop.sell_and_refund_manually().await;
+        shop.answer("bank").await;
+        shop.expect_books(&format!("{CREDITED} | 17.80"), &[]);
+        shop.book_outgoing("5.00").await;
+        shop.expect_books(&format!("{CREDITED} | 17.80, -5.00"), &[]);
+        shop.expect_agreement();
+
+        // For the status *Refunded*, WooCommerce writes a manual refund of everything.
+        shop.buy_and_ship(MUG, 1).await;
+        shop.order["status"] = json!("refunded");
+        shop.refund_manually("17.80", &[]).await;
+        shop.expect_books(&format!("{INVOICED}, -17.80 8400/19% | 17.80"), &["refund_return_unknown"]);
+        shop.answer("dashboard").await;
+        shop.expect_books(&format!("{INVOICED}, -17.80 8400/19% | 17.80, -17.80"), &[]);
+    }
+
+    async fn a_dispute_after_shipping_offers_the_reversal_and_books_nothing(world: World) {
+        let mut shop = Shop::with_german_books(&world);
+
+        // The dispute is lost, and the shop accepts the loss.
+        shop.buy_and_ship(MUG, 1).await;
+        shop.set_status("on-hold").await;
+        shop.expect_books(&format!("{INVOICED} | 17.80"), &["payment_in_doubt"]);
+        shop.expect_advice(&["record the reversal, and refund nothing"]).await;
+
+        shop.record_chargeback().await;
+        shop.expect_books(&format!("{INVOICED} | 17.80"), &["payment_reversed"]);
+        shop.book_outgoing("17.80").await;
+        shop.expect_books(&format!("{INVOICED} | 17.80, -17.80"), &["payment_reversed"]);
+        shop.resolve(&json!({"outcome": "done", "reason": "The dispute is lost."})).await;
+        shop.expect_books(&format!("{INVOICED} | 17.80, -17.80"), &[]);
+        shop.expect_agreement();
+
+        // This plugin lets the order fail, and the dispute is won in the end.
+        shop.buy_and_ship(MUG, 1).await;
+        shop.set_status("failed").await;
+        shop.expect_books(&format!("{INVOICED} | 17.80"), &["payment_failed"]);
+        shop.expect_advice(&["record the reversal, and refund nothing"]).await;
+
+        shop.record_chargeback().await;
+        shop.book_outgoing("17.80").await;
+        shop.set_status("completed").await;
+        shop.expect_books(&format!("{INVOICED} | 17.80, -17.80"), &["payment_reversed"]);
+
+        // The desk offers the order's own method first, and that selects the card journal.
+        let method = &shop.order["payment_method"];
+        let payment = json!({"orderId": shop.order_id(), "amount": "17.80", "currency": "EUR", "method": method, "reference": "won"});
+        shop.operator().post("/v1/payments", "won", &payment).await.expect(201);
+        shop.settle().await;
+        shop.expect_books(&format!("{INVOICED} | 17.80, -17.80, 17.80"), &[]);
+        shop.expect_agreement();
+
+        let odoo = &shop.tenant.odoo;
+        assert_eq!(odoo.lines("journal_id", "account_payment").pop(), Some(odoo.card_journal().to_string()));
+    }
+}

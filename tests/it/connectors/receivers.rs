@@ -1,0 +1,103 @@
+//! The sample receiver of version 0.3.0 still works, with the connection that it had then.
+//!
+//! `receivers/erp_receiver_0_3.py` is that file as it was published. Integrators have copied it, so
+//! it must never change.
+
+use std::time::Duration;
+
+use reqwest::Method;
+use serde_json::{Value, json};
+use support::database::Dialect;
+use support::http::send;
+use support::process;
+use support::samples::{SECRET, Sample, SampleReceiver};
+use support::wait::eventually;
+use support::world::{TENANT, World, prove_with};
+
+const SETTINGS: &[(&str, &str)] = &[
+    ("ORDERS_SECRET_ACME", SECRET),
+    ("ORDERS_ERP_ALLOW_PRIVATE", "on"),
+    ("ORDERS_RELAY", "on"),
+];
+
+fn connect_as_version_0_3(world: &World, receiver: &SampleReceiver) {
+    let command = format!(
+        "erp set --tenant {TENANT} --kind webhook --url http://{}/orders --secret-env ORDERS_SECRET_ACME",
+        receiver.address()
+    );
+    let arguments: Vec<&str> = command.split(' ').collect();
+    let output = process::run(world.database().url(), &arguments, SETTINGS);
+    assert!(output.status.success(), "{output:?}");
+
+    // Version 0.3.0 has stored exactly this for the command in its guide.
+    world
+        .database()
+        .execute(r#"UPDATE connections SET options = '{"unknownOutcome":"lookup"}'"#);
+}
+
+fn mugs(qty: u32) -> Value {
+    json!({
+        "channel": "web", "externalOrderId": "1", "customerId": "cus_1", "currency": "EUR",
+        "items": [{"lineId": "1", "sku": "MUG", "qty": qty}],
+    })
+}
+
+async fn until_delivered(world: &World) {
+    eventually(Duration::from_mins(3), "an empty outbox", async || {
+        (world.count("outbox WHERE state <> 'delivered'") == 0).then_some(())
+    })
+    .await;
+}
+
+#[test]
+fn the_receiver_of_version_0_3_gets_its_messages_and_no_others() {
+    prove_with(Dialect::Sqlite, SETTINGS, |world| async move {
+        let receiver = SampleReceiver::start(Sample::ErpOfVersion0_3);
+        let shop = world.caller(TENANT, "web", &["orders:write", "payments:write"]);
+        connect_as_version_0_3(&world, &receiver);
+
+        let created = shop.post("/v1/orders", "order", &mugs(3)).await;
+        let order_id = created.expect(201).json()["orderId"].clone();
+        let path = format!("/v1/orders/{}", order_id.as_str().expect("an id"));
+        until_delivered(&world).await;
+
+        // This receiver would take an amendment for a repeated order, and ship three mugs.
+        let edit = shop.command(Method::PUT, &path, "edit", &mugs(2));
+        send(edit.header("If-Match", "*")).await.expect(409);
+        let hold = shop.post(&format!("{path}/hold"), "hold", &json!({})).await;
+        assert_eq!(hold.error(), "NotSupportedByErp");
+
+        let payment = json!({"orderId": order_id, "amount": "30", "currency": "EUR", "method": "card", "reference": "pi_1"});
+        let refund = json!({"orderId": order_id, "amount": "10", "currency": "EUR", "externalRefundId": "re_1"});
+        for (route, body) in [
+            ("/v1/payments".to_owned(), payment),
+            ("/v1/refunds".to_owned(), refund),
+            (format!("{path}/cancel"), json!({})),
+        ] {
+            let response = shop.post(&route, "key", &body).await;
+            assert!(response.status.is_success(), "{}", response.text());
+            until_delivered(&world).await;
+        }
+
+        let documents = receiver.database();
+        assert_eq!(
+            documents.rows("SELECT name FROM documents ORDER BY number"),
+            [
+                "order web/1",
+                "payment web/1 pi_1",
+                "refund web/1 re_1",
+                "cancel web/1"
+            ]
+            .map(|name| json!({ "name": name }))
+        );
+        assert_eq!(
+            world.rows("SELECT status, erp_reference FROM orders"),
+            [json!({"status": "cancelled", "erp_reference": "SO-1"})]
+        );
+
+        // It has got no further message and no lookup.
+        let log = receiver.log();
+        let requests = ["\"POST ", "\"GET "].map(|method| log.matches(method).count());
+        assert_eq!(requests, [4, 0], "{log}");
+    });
+}

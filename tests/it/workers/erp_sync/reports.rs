@@ -1,0 +1,408 @@
+//! Checking the orders of an ERP that describes its sales in the lookup: when it is asked, and what
+//! a failure of one report does to the others.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use futures_util::future::join;
+use order_service::store::connection::{Connection, Destination};
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use support::erp::{FakeErp, Request, Step, http_response};
+use support::http::{Caller, send};
+use support::relay::{
+    ManualRelay, SECRET, connect_sandbox, end_settle_window, make_due, poll_erps, relay_config,
+    remote, set,
+};
+use support::scripted::{Action, Behaviour, Scripted};
+use support::wait::eventually;
+use support::world::{TENANT, World, on_both_databases, on_either_database};
+
+const SOON: Duration = Duration::from_mins(2);
+
+const REPORTS_SALES: &str = r#"{"reportsSales":true}"#;
+
+/// The settings of a service that delivers and checks by itself.
+const RUNNING: &[(&str, &str)] = &[
+    ("ORDERS_RELAY", "on"),
+    ("ORDERS_ERP_ALLOW_PRIVATE", "on"),
+    ("ORDERS_ERP_TIMEOUT", "5m"),
+    ("ORDERS_LEASE", "11m"),
+    SECRET,
+];
+
+/// A receiver that accepts every message, and responds to a lookup as the test has said.
+#[derive(Default)]
+struct Reports {
+    /// The status and the body of each order's lookup, by the order's number.
+    responses: HashMap<String, (u16, Value)>,
+    /// Runs once, while the next lookup is in progress.
+    during_next_lookup: Option<Box<dyn FnOnce() + Send>>,
+}
+
+type Receiver = Scripted<Reports>;
+
+impl Behaviour for Reports {
+    /// `POST`, or the number of the order that is looked up.
+    fn name(request: &Request) -> String {
+        let number = request.path.rsplit_once("%2F").map(|(_, number)| number);
+        number.unwrap_or("POST").to_owned()
+    }
+
+    fn execute(&mut self, request: &Request) -> String {
+        if request.method == "POST" {
+            return http_response(200, "", "{}");
+        }
+        if let Some(event) = self.during_next_lookup.take() {
+            event();
+        }
+
+        match self.responses.get(&Self::name(request)) {
+            Some((status, body)) => http_response(*status, "", &body.to_string()),
+            None => http_response(200, "", r#"{"sale":{"status":"confirmed"}}"#),
+        }
+    }
+
+    fn rejection(_: &str) -> String {
+        http_response(422, "", "{}")
+    }
+
+    fn not_found() -> String {
+        http_response(404, "", "{}")
+    }
+}
+
+fn respond(receiver: &Receiver, number: &str, status: u16, body: Value) {
+    receiver.with(|reports| reports.responses.insert(number.to_owned(), (status, body)));
+}
+
+fn report(receiver: &Receiver, number: &str, sale: &Value) {
+    respond(receiver, number, 200, json!({"sale": sale}));
+}
+
+fn client(world: &World, tenant: &str) -> Caller {
+    let scopes = [
+        "orders:write",
+        "orders:read",
+        "payments:write",
+        "operations:read",
+        "operations:manage",
+    ];
+    world.caller(tenant, "shop", &scopes)
+}
+
+fn connect(world: &World, tenant: &str, url: &str, options: &str) -> Caller {
+    let shop = client(world, tenant);
+    let erp = Connection {
+        options: options.to_owned(),
+        ..remote(tenant, Destination::Erp, "webhook", url)
+    };
+    set(world, &erp);
+    shop
+}
+
+/// A receiver, and the shop of a tenant that is connected to it.
+fn start(world: &World, options: &str) -> (Receiver, Caller) {
+    let receiver = Receiver::start();
+    let url = format!("http://{}/orders", receiver.address());
+    let shop = connect(world, TENANT, &url, options);
+    (receiver, shop)
+}
+
+/// Two mugs for 20.
+fn mugs(number: &str) -> Value {
+    json!({"customerId": "c", "currency": "EUR", "channel": "web", "externalOrderId": number,
+        "items": [{"lineId": "1", "sku": "MUG", "qty": 2, "unitPrice": "10", "total": "20"}],
+        "totals": {"gross": "20"}})
+}
+
+/// Creates an order, and returns its id.
+async fn place(shop: &Caller, order: &Value) -> String {
+    let key = order["externalOrderId"].as_str().expect("it has a number");
+    let created = shop.post("/v1/orders", key, order).await.expect(201).json();
+    created["orderId"].as_str().expect("an id").to_owned()
+}
+
+/// Creates and exports an order, and returns its id.
+async fn sell(world: &World, shop: &Caller, number: &str) -> String {
+    let order_id = place(shop, &mugs(number)).await;
+    ManualRelay::new(world, &[]).drain(world).await;
+    order_id
+}
+
+async fn run_round(world: &World) {
+    poll_erps(world, &relay_config(world.database(), &[])).await;
+}
+
+async fn request_checks(world: &World, references: &[&str]) -> Value {
+    let erp = world.caller(TENANT, "erp", &["checks:write"]);
+    let request = erp.request(Method::POST, "/v1/checks");
+    let response = send(request.json(&json!({"references": references}))).await;
+    response.expect(202).json()
+}
+
+async fn check_of(shop: &Caller, order_id: &str) -> Value {
+    let path = format!("/v1/orders/{order_id}/check");
+    shop.get(&path).await.expect(200).json()
+}
+
+async fn wait_for_verdict(shop: &Caller, order_id: &str, verdict: &str) -> Value {
+    eventually(SOON, verdict, async || {
+        let check = check_of(shop, order_id).await;
+        (check["verdict"] == verdict).then_some(check)
+    })
+    .await
+}
+
+fn open_issues(world: &World) -> Vec<Value> {
+    let rows = world.rows("SELECT code FROM issues WHERE state = 'open'");
+    rows.into_iter().map(|row| row["code"].clone()).collect()
+}
+
+fn shipped_in_full() -> Value {
+    json!({"status": "confirmed", "lines": [{"lineId": "1", "shipped": 2, "open": 0}],
+        "shipments": [{"externalShipmentId": "OUT/1", "trackingNumber": "JD1"}]})
+}
+
+on_both_databases! {
+    async fn an_order_is_checked_after_its_export_and_again_when_the_erp_asks(world: World) {
+        let (receiver, shop) = start(&world, REPORTS_SALES);
+        let order_id = place(&shop, &mugs("1")).await;
+        run_round(&world).await;
+        assert_eq!(receiver.requests("1"), 0, "the export has not arrived");
+
+        ManualRelay::new(&world, &[]).drain(&world).await;
+        run_round(&world).await;
+        let check = check_of(&shop, &order_id).await;
+        assert_eq!((&check["verdict"], &check["covers"]), (&json!("agrees"), &json!([])));
+
+        // Years later, the order has long had its last routine check.
+        world.database().execute(
+            "UPDATE orders SET created_at = '2020-01-01 00:00:00', updated_at = '2020-01-01 00:00:00'; \
+             DELETE FROM order_checks",
+        );
+        report(&receiver, "1", &shipped_in_full());
+        let requested = request_checks(&world, &["web/1", "web/2", "web/1"]).await;
+        assert_eq!(requested, json!({"checking": "running", "unknownReferences": ["web/2"]}));
+        run_round(&world).await;
+
+        let order = shop.get(&format!("/v1/orders/{order_id}")).await.expect(200).json();
+        assert_eq!((&order["fulfilment"], world.count("shipments")), (&json!("shipped"), 1));
+        let check = check_of(&shop, &order_id).await;
+        assert_eq!((&check["verdict"], &check["covers"]), (&json!("agrees"), &json!(["goods"])));
+
+        let before = world.database().everything();
+        run_round(&world).await;
+        let after = world.database().everything();
+        assert_eq!(after["order_checks"], before["order_checks"]);
+        assert_eq!(world.count("connections WHERE next_poll_at IS NULL"), 1, "an idle tenant has no round");
+    }
+
+    async fn an_invalid_or_failing_report_changes_nothing_and_holds_up_no_other(world: World) {
+        let (receiver, shop) = start(&world, REPORTS_SALES);
+        let invalid = sell(&world, &shop, "1").await;
+        let failing = sell(&world, &shop, "2").await;
+        let healthy = sell(&world, &shop, "3").await;
+        let mut misspelt = shipped_in_full();
+        misspelt["lines"][0]["retuned"] = json!(1);
+        report(&receiver, "1", &misspelt);
+        respond(&receiver, "2", 500, json!({}));
+
+        run_round(&world).await;
+
+        assert_eq!(check_of(&shop, &invalid).await["verdict"], "not_checked");
+        assert_eq!(check_of(&shop, &failing).await["verdict"], "not_checked");
+        assert_eq!(check_of(&shop, &healthy).await["verdict"], "agrees");
+        assert_eq!((world.count("shipments"), open_issues(&world)), (0, vec![json!("report_invalid")]));
+        let issues = shop.get("/v1/stuck").await.expect(200).text();
+        assert!(issues.contains("/sale/lines/0/retuned: Unknown field"), "{issues}");
+        let connections = shop.get("/v1/connections").await.expect(200).text();
+        assert!(connections.contains("returned 500"), "{connections}");
+        assert_eq!(world.count("order_checks WHERE failing_since IS NOT NULL AND due_at IS NOT NULL"), 2);
+
+        report(&receiver, "1", &shipped_in_full());
+        report(&receiver, "2", &json!({"status": "confirmed"}));
+        request_checks(&world, &["web/1", "web/2"]).await;
+        run_round(&world).await;
+
+        assert_eq!((world.count("shipments"), open_issues(&world)), (1, vec![]));
+        assert_eq!(world.count("order_checks WHERE verdict = 'agrees' AND failing_since IS NULL"), 3);
+        assert_eq!(check_of(&shop, &failing).await["checking"], "running");
+    }
+}
+
+on_either_database! {
+    async fn a_receiver_that_reports_no_sales_gets_no_lookup(world: World) {
+        let (receiver, shop) = start(&world, "{}");
+        sell(&world, &shop, "1").await;
+
+        assert_eq!(request_checks(&world, &["web/1"]).await["checking"], "unsupported");
+        run_round(&world).await;
+        assert_eq!((receiver.all_requests(), world.count("order_checks")), (vec!["POST".to_owned()], 0));
+
+        // Once the connection says that it does, the recent orders get their first check.
+        connect(&world, TENANT, &format!("http://{}/orders", receiver.address()), REPORTS_SALES);
+        run_round(&world).await;
+        assert_eq!(world.count("order_checks WHERE verdict = 'agrees'"), 1);
+
+        // Those results say nothing about another ERP.
+        connect_sandbox(&world, TENANT);
+        assert_eq!(world.count("order_checks WHERE comparison IS NOT NULL"), 0);
+    }
+
+    async fn only_a_404_with_the_code_means_a_missing_sale(world: World) {
+        let (receiver, shop) = start(&world, REPORTS_SALES);
+        let order_id = sell(&world, &shop, "1").await;
+
+        for (status, body, verdict, issues) in [
+            (404, json!({"message": "Not Found"}), "not_checked", vec![]),
+            (200, json!({"erpReference": "SO-1", "state": "open"}), "not_checked", vec![]),
+            (200, json!({"Sale": {"status": "confirmed"}}), "not_checked", vec![json!("report_invalid")]),
+            (404, json!({"code": "sale_not_found"}), "differs", vec![json!("sale_missing")]),
+        ] {
+            respond(&receiver, "1", status, body.clone());
+            request_checks(&world, &["web/1"]).await;
+            run_round(&world).await;
+
+            assert_eq!(check_of(&shop, &order_id).await["verdict"], verdict, "{body}");
+            assert_eq!(open_issues(&world), issues, "{body}");
+        }
+    }
+
+    async fn a_request_during_a_read_causes_another_read(world: World) {
+        let (receiver, shop) = start(&world, REPORTS_SALES);
+        sell(&world, &shop, "1").await;
+        request_checks(&world, &["web/1"]).await;
+
+        let is_reading = Arc::new(AtomicBool::new(false));
+        let (resume, resumed) = mpsc::channel::<()>();
+        let flag = Arc::clone(&is_reading);
+        receiver.with(|reports| {
+            reports.during_next_lookup = Some(Box::new(move || {
+                flag.store(true, Ordering::SeqCst);
+                let _ = resumed.recv();
+            }));
+        });
+        let request_meanwhile = async {
+            eventually(SOON, "the read", async || is_reading.load(Ordering::SeqCst).then_some(())).await;
+            request_checks(&world, &["web/1"]).await;
+            drop(resume);
+        };
+        join(run_round(&world), request_meanwhile).await;
+
+        assert!(receiver.requests("1") >= 2);
+        assert_eq!(world.count("order_checks WHERE requested_at IS NOT NULL"), 0);
+    }
+
+    async fn routine_checks_yield_to_messages_and_to_requests(world: World) {
+        let (receiver, shop) = start(&world, REPORTS_SALES);
+        for number in 1..=12 {
+            place(&shop, &mugs(&number.to_string())).await;
+        }
+        ManualRelay::new(&world, &[]).drain(&world).await;
+        place(&shop, &mugs("waiting")).await;
+        request_checks(&world, &["web/12"]).await;
+
+        run_round(&world).await;
+        let requests = receiver.all_requests();
+        assert_eq!((requests[12].as_str(), requests.len()), ("12", 12 + 5), "one batch, with the request first");
+
+        ManualRelay::new(&world, &[]).drain(&world).await;
+        run_round(&world).await;
+        assert_eq!(world.count("order_checks WHERE verdict = 'agrees'"), 13);
+    }
+
+    async fn a_payment_whose_response_is_lost_is_looked_up_in_the_report(world: World) {
+        let (receiver, shop) = start(&world, REPORTS_SALES);
+        let relay = ManualRelay::new(&world, &[]);
+        let listed = json!([{"reference": "pi_1", "amount": 20}]);
+
+        for (number, payments, status, posts) in [
+            ("1", listed, "succeeded", 1),
+            ("2", json!([]), "succeeded", 2),
+            ("3", Value::Null, "unresolved", 1),
+        ] {
+            let order_id = sell(&world, &shop, number).await;
+            report(&receiver, number, &json!({"status": "confirmed", "payments": payments}));
+            receiver.script("POST", &[Action::Cut]);
+            let posts_before = receiver.requests("POST");
+
+            let payment = json!({"orderId": order_id, "amount": 20, "currency": "EUR", "method": "card",
+                "reference": format!("pi_{number}")});
+            let paid = shop.post("/v1/payments", number, &payment).await.expect(201).json();
+            relay.step().await;
+            make_due(&world);
+            relay.step().await;
+            assert_eq!(receiver.requests("POST") - posts_before, 1, "{number}: resent within the settle window");
+            end_settle_window(&world);
+            relay.drain(&world).await;
+
+            let path = paid["links"]["operation"].as_str().expect("a path");
+            assert_eq!(shop.get(path).await.expect(200).json()["status"], status, "{number}");
+            assert_eq!(receiver.requests("POST") - posts_before, posts, "{number}");
+        }
+    }
+
+    async fn a_receiver_that_hangs_holds_up_no_other_tenant(world: World, settings = RUNNING) {
+        let frozen = FakeErp::start();
+        frozen.script_lookups(&[Step::Hang]);
+        let other_shop = connect(&world, "other", &frozen.url(), REPORTS_SALES);
+        place(&other_shop, &mugs("1")).await;
+        eventually(SOON, "its lookup", async || frozen.requests("GET").pop()).await;
+
+        let (receiver, shop) = start(&world, REPORTS_SALES);
+        report(&receiver, "1", &shipped_in_full());
+        let order_id = place(&shop, &mugs("1")).await;
+        wait_for_verdict(&shop, &order_id, "agrees").await;
+
+        // The check that hangs does not hold up its own tenant's orders either.
+        place(&other_shop, &mugs("2")).await;
+        eventually(SOON, "its second order", async || (frozen.orders().len() == 2).then_some(())).await;
+        assert_eq!(frozen.requests("GET").len(), 1);
+    }
+
+    async fn the_sandboxs_staff_work_only_on_request_and_a_forgotten_order_is_not_checked(
+        world: World,
+        settings = RUNNING,
+    ) {
+        let shop = client(&world, TENANT);
+        connect_sandbox(&world, TENANT);
+
+        let mut order_ids = Vec::new();
+        for staff in ["nobody", "ship", "overcharge", "cancel"] {
+            let mut order = mugs(staff);
+            if staff != "nobody" {
+                order["extensions"] = json!({"sandbox.staff": staff});
+            }
+            order_ids.push(place(&shop, &order).await);
+        }
+        for (order_id, expected) in order_ids.iter().zip([
+            ("agrees", "confirmed", "open"),
+            ("agrees", "confirmed", "shipped"),
+            ("differs", "confirmed", "shipped"),
+            ("agrees", "cancelled", "open"),
+        ]) {
+            wait_for_verdict(&shop, order_id, expected.0).await;
+            let order = shop.get(&format!("/v1/orders/{order_id}")).await.expect(200).json();
+            assert_eq!((&order["status"], &order["fulfilment"]), (&json!(expected.1), &json!(expected.2)));
+        }
+        assert_eq!(open_issues(&world), ["net_sale_differs"]);
+
+        let shipped = &order_ids[1];
+        let payment = json!({"orderId": shipped, "amount": 20, "currency": "EUR", "method": "card"});
+        shop.post("/v1/payments", "p", &payment).await.expect(201);
+        let refund = json!({"orderId": shipped, "amount": 5, "currency": "EUR"});
+        shop.post("/v1/refunds", "r", &refund).await.expect(201);
+        let figures = &wait_for_verdict(&shop, shipped, "agrees").await["comparison"];
+        assert_eq!((&figures["erpNetSale"], &figures["erpNetPaid"]), (&json!("15"), &json!("15")));
+
+        world.restart(RUNNING).await;
+        let shop = shop.at(world.address());
+        request_checks(&world, &["web/ship"]).await;
+        wait_for_verdict(&shop, shipped, "not_checked").await;
+        assert_eq!(open_issues(&world), ["net_sale_differs"]);
+    }
+}

@@ -1,0 +1,11 @@
+"""Moves the company to Germany, for `odoo shell`.
+
+Its chart SKR03 ties revenue accounts to tax rates, and turns on the audit trail.
+"""
+
+env = self.env  # noqa: F821 (the shell sets it)
+
+# Without this context, Odoo would choose a chart by itself.
+env.company.with_context(chart_template_load=True).country_id = env.ref("base.de")
+env["account.chart.template"].try_loading("de_skr03", env.company, install_demo=False)
+env.cr.commit()
