@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
+use support::database::Database;
 
 use crate::audit::audit;
 use crate::environment::{CHANNEL, Environment};
@@ -99,6 +100,28 @@ const AFTER_THE_SALE: &[Corruption] = &[
     },
 ];
 
+/// These change the sale of an edited order, in the database of its ERP.
+const EDITED_SALE: &[Corruption] = &[
+    // The amendment is lost.
+    Corruption {
+        statement: "UPDATE lines SET qty = '3'",
+        undo: "UPDATE lines SET qty = '2'",
+        said: r#"mugs is "3", not "2""#,
+    },
+    // The reopening is lost.
+    Corruption {
+        statement: "UPDATE sales SET cancelled_by = 'service'",
+        undo: "UPDATE sales SET cancelled_by = NULL",
+        said: r#"cancelled_by is "service", not null"#,
+    },
+    // The refund is booked twice.
+    Corruption {
+        statement: "INSERT INTO money SELECT sale, kind, NULL, amount FROM money WHERE kind = 'refund'",
+        undo: "DELETE FROM money WHERE reference IS NULL",
+        said: r#"refunded is "15,15", not "15""#,
+    },
+];
+
 const OPEN_ISSUE: &str = "an edited order has an open issue";
 
 /// These need the issue that the late copy of a cancellation raises, and turn it into another one.
@@ -145,7 +168,7 @@ pub fn audit_detects_corruption(seed: u64) {
     }
     let said = |env: &mut Environment| audit(env, &shop).wrong.join("\n");
     assert_eq!(said(&mut env), "", "a good run is good");
-    audit_detects_each(ROWS, &mut env, &shop);
+    audit_detects_each(ROWS, &env.database(), &mut env, &shop);
     let file = env.erp.file().to_owned();
     let documents = fs::read_to_string(&file).expect("the ERP has its file");
     let (first, others) = documents.split_once('\n').expect("the ERP has an order");
@@ -218,8 +241,12 @@ fn audit_detects_lost_or_duplicate_shipment(env: &mut Environment, shop: &Shop) 
     }
 }
 
-fn audit_detects_each(corruptions: &[Corruption], env: &mut Environment, shop: &Shop) {
-    let database = env.database();
+fn audit_detects_each(
+    corruptions: &[Corruption],
+    database: &Database,
+    env: &mut Environment,
+    shop: &Shop,
+) {
     for Corruption {
         statement,
         undo,
@@ -253,7 +280,8 @@ fn audit_detects_wrong_refunds_and_edits(env: &mut Environment, shop: &Shop) {
         found.wrong.is_empty() && found.refunds == 1 && found.edited == 1,
         "{found:?}"
     );
-    audit_detects_each(AFTER_THE_SALE, env, shop);
+    audit_detects_each(AFTER_THE_SALE, &env.database(), env, shop);
+    audit_detects_each(EDITED_SALE, &env.editing_erp.database(), env, shop);
 
     let after = fs::read_to_string(&file).expect("the ERP has its file");
     let twice = format!("{after}refund.created\t{}\tkey\n", env.erp.refunds()[0]);
@@ -285,5 +313,5 @@ fn audit_allows_only_the_issue_of_a_late_cancellation(env: &mut Environment, sho
     let found = audit(env, shop);
     assert!(found.wrong.is_empty(), "{found:?}");
 
-    audit_detects_each(OTHER_ISSUES, env, shop);
+    audit_detects_each(OTHER_ISSUES, &database, env, shop);
 }

@@ -36,7 +36,7 @@ pub enum Disruption {
     FreezeService,
     /// The relay is killed with -9 and started again.
     KillRelay,
-    /// The ERP is killed with -9 and started again.
+    /// The ERPs of both tenants are killed with -9 and started again.
     KillErp,
     /// Some of the connections to PostgreSQL, any six, are ended by the server.
     EndConnections,
@@ -102,8 +102,12 @@ pub fn disrupt(
         }
         Disruption::KillErp => {
             env.erp.kill();
+            env.editing_erp.kill();
             pause(Duration::from_millis(rng.u64(0..400)));
-            again(|| env.erp.start_again())
+            again(|| {
+                env.erp.start_again();
+                env.editing_erp.start_again();
+            })
         }
         Disruption::EndConnections => end_connections(env),
         Disruption::BreakCommit => break_commit(env, progress, rng),

@@ -1,7 +1,7 @@
 //! A WooCommerce shop whose staff reduce, refund, cancel and reopen paid orders.
 //!
-//! Only the inbox amends and reopens, and a webhook ERP can do neither. So this shop has its own
-//! tenant with the sandbox ERP, and meets every fault except those of the ERP.
+//! The shop has its own tenant, whose ERP is the sample receiver. That ERP accepts every type of
+//! message, and meets the same faults as the fake ERP of the first tenant.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -67,8 +67,9 @@ pub struct EditingShop {
 }
 
 impl EditingShop {
-    /// Creates the tenant. `run` runs the program, and returns its output.
-    pub fn connect(run: impl Fn(&[&str]) -> String) -> Self {
+    /// Creates the tenant. `run` runs the program, and returns its output. `secret_name` is the
+    /// variable with the secret of the ERP at `erp_url`.
+    pub fn connect(run: impl Fn(&[&str]) -> String, erp_url: &str, secret_name: &str) -> Self {
         let api_key = run(&[
             "key",
             "add",
@@ -79,7 +80,22 @@ impl EditingShop {
             "--scopes",
             "orders:read",
         ]);
-        run(&["erp", "set", "--tenant", TENANT, "--kind", "sandbox"]);
+        run(&[
+            "erp",
+            "set",
+            "--tenant",
+            TENANT,
+            "--kind",
+            "webhook",
+            "--url",
+            erp_url,
+            "--secret-env",
+            secret_name,
+            "--unknown-outcome",
+            "resend",
+            "--accepts",
+            "all",
+        ]);
         let set = [
             "shop",
             "set",

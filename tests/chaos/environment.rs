@@ -22,6 +22,7 @@ use support::nginx::Nginx;
 use support::ports::free_port;
 use support::process::{self, Process, signal};
 use support::proxy::Proxy;
+use support::samples::{self, Sample, SampleReceiver};
 use support::woocommerce;
 
 /// The PostgreSQL database of every run.
@@ -32,10 +33,7 @@ pub const TENANT: &str = "acme";
 pub const CHANNEL: &str = "web";
 const CLIENT: &str = "shop";
 const SCOPES: &str = "orders:write,orders:read,payments:write,payments:read,stock:write,stock:read,operations:read,shipments:write";
-const SECRET: (&str, &str) = (
-    "ORDERS_SECRET_HOOK",
-    "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw",
-);
+const SECRET: (&str, &str) = ("ORDERS_SECRET_HOOK", samples::SECRET);
 
 /// Short timeouts in production's proportions: a request to the ERP ends before its lease, and the
 /// settle window outlasts any request. The response TTL is shorter than a clock step.
@@ -68,6 +66,10 @@ pub struct Environment {
     pub erp_proxy: LossyProxy,
     /// The ERP.
     pub erp: Erp,
+    /// The proxy between the service and the ERP of the editing shop.
+    pub editing_erp_proxy: LossyProxy,
+    /// The ERP of the editing shop.
+    pub editing_erp: SampleReceiver,
     /// The proxy in front of PostgreSQL, if any.
     pub database_proxy: Option<Proxy>,
     /// Hostname resolution, if the scenario controls it.
@@ -116,10 +118,18 @@ impl Environment {
         let mut place = Storage::make(topology, home.path());
         let erp = Erp::start(home.path(), promise);
         let erp_proxy = network::proxy(seed, "erp", vec![erp.address()], scenario.erp_faults);
+        let editing_erp = SampleReceiver::start(Sample::Erp);
+        let editing_erp_proxy = network::proxy(
+            seed,
+            "editing erp",
+            vec![editing_erp.address()],
+            scenario.erp_faults,
+        );
         let dns = (topology.with == With::Dns).then(Dns::cover);
         let host = if dns.is_some() { dns::ERP } else { "127.0.0.1" };
-        let hook = format!("http://{host}:{}/hooks", erp_proxy.address().port());
-        let (api_key, editing_shop) = prepare(&place.url, &hook, promise);
+        let [hook, editing_hook] = [&erp_proxy, &editing_erp_proxy]
+            .map(|proxy| format!("http://{host}:{}/hooks", proxy.address().port()));
+        let (api_key, editing_shop) = prepare(&place.url, &hook, &editing_hook, promise);
         let mut services: Vec<Service> = (0..topology.processes)
             .map(|number| Service::new(Task::Serve, &place.url, topology, home.path(), number))
             .collect();
@@ -147,6 +157,8 @@ impl Environment {
             relay,
             erp_proxy,
             erp,
+            editing_erp_proxy,
+            editing_erp,
             database_proxy: place.wire.take(),
             dns,
             frozen: None,
@@ -278,7 +290,7 @@ impl Storage {
 
 /// Migrates the database, makes the shop's API key and connects the ERPs and the shops, all by the
 /// program itself.
-fn prepare(url: &str, hook: &str, promise: Promise) -> (String, EditingShop) {
+fn prepare(url: &str, hook: &str, editing_hook: &str, promise: Promise) -> (String, EditingShop) {
     let settings = [
         SECRET,
         woocommerce::SECRET,
@@ -313,7 +325,7 @@ fn prepare(url: &str, hook: &str, promise: Promise) -> (String, EditingShop) {
         &webhook[..],
     ]
     .concat());
-    (api_key, EditingShop::connect(run))
+    (api_key, EditingShop::connect(run, editing_hook, SECRET.0))
 }
 
 impl Service {

@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 
+use serde_json::Value;
+use support::http1::Message;
 use support::lossy_proxy::{LossyProxy, NetworkFault};
 
 use crate::seeded;
@@ -39,9 +41,17 @@ pub fn proxy(
         let attempt = attempts.entry(key.clone()).or_default();
         *attempt += 1;
         let mut rng = seeded::of(seed, &[name, &key, &attempt.to_string()]);
-        let is_faulty =
-            !faults.is_empty() && *attempt <= FAULTY_ATTEMPTS && rng.u32(0..100) < PERCENT;
+
+        // A short run has few amendments and reopenings, so chance alone could spare them all.
+        let is_chosen = rng.u32(0..100) < PERCENT || (*attempt == 1 && amends_or_reopens(request));
+        let is_faulty = !faults.is_empty() && *attempt <= FAULTY_ATTEMPTS && is_chosen;
         is_faulty.then(|| (faults[rng.usize(0..faults.len())], rng))
     });
     proxy
+}
+
+/// Whether a request is the service's message about an amendment or a reopening.
+fn amends_or_reopens(request: &Message) -> bool {
+    let body: Value = serde_json::from_slice(request.body_bytes()).unwrap_or_default();
+    body["type"] == "order.amended" || body["type"] == "order.reopened"
 }

@@ -43,6 +43,8 @@ pub struct Outcome {
     pub counts: Counts,
     /// The number of network faults on the shop's side and on the ERP's side.
     pub broken: [u64; 2],
+    /// The number of network faults between the service and the ERP of the editing shop.
+    pub broken_edits: u64,
     /// The number of disruptions.
     pub disruptions: u64,
     /// The longest time from the end of a disruption until every process executed a command.
@@ -123,6 +125,7 @@ fn run_and_audit(scenario: &Scenario, topology: &Topology, seed: u64, scale: Sca
     outcome.counts = progress.counts();
     outcome.findings = audit::audit(&mut env, &shop);
     outcome.broken = [&env.front, &env.erp_proxy].map(|proxy| proxy.faults() as u64);
+    outcome.broken_edits = env.editing_erp_proxy.faults() as u64;
     outcome.findings.wrong.append(&mut violations);
     if !scenario.erp_faults.is_empty() || topology.with == With::Dns {
         outcome.recovery = outcome.recovery.max(outcome.findings.caught_up);
@@ -233,6 +236,11 @@ pub fn faults_that_never_happened(scenario: &Scenario, outcome: &Outcome) -> Vec
                 "no network fault was injected on the side of the {whose}"
             ));
         }
+    }
+
+    // Each edited order is amended once and reopened once, and both messages meet a fault.
+    if !scenario.erp_faults.is_empty() && outcome.broken_edits < 2 * outcome.findings.edited {
+        missing.push("an amendment or a reopening has met no network fault".to_owned());
     }
 
     // An API client whose COMMIT is lost gets a 5xx.

@@ -19,7 +19,8 @@ const MESSAGES: [&str; 6] = [
     "order.reopened",
 ];
 
-/// Each step was delivered once, the balance adds up, and no unexpected issue is left.
+/// Each step was delivered once, the balance and the ERP's sale add up, and no unexpected issue is
+/// left.
 pub fn each_step_has_one_effect(env: &Environment, findings: &mut Findings) {
     let database = env.database();
     let messages = database.rows(&format!(
@@ -41,6 +42,7 @@ pub fn each_step_has_one_effect(env: &Environment, findings: &mut Findings) {
         }
         check_balance(env, id, findings);
     }
+    check_sales(env, findings);
     for (name, found) in messages {
         findings.expect_count(&format!("edited order {name} messages"), found.len(), 0);
     }
@@ -52,6 +54,33 @@ pub fn each_step_has_one_effect(env: &Environment, findings: &mut Findings) {
     for issue in issues {
         if !is_about_late_copy_of_cancellation(&database, &issue) {
             findings.wrong(format!("an edited order has an open issue: {issue}"));
+        }
+    }
+}
+
+/// The ERP has one sale for each order, and each sale shows all five steps.
+fn check_sales(env: &Environment, findings: &mut Findings) {
+    let sales = env.editing_erp.database().rows(
+        "SELECT reference, cancelled_by, may_ship, net_sale, \
+         (SELECT group_concat(qty) FROM lines WHERE sale = sales.id) AS mugs, \
+         (SELECT group_concat(amount) FROM money WHERE sale = sales.id AND kind = 'payment') AS paid, \
+         (SELECT group_concat(amount) FROM money WHERE sale = sales.id AND kind = 'refund') AS refunded \
+         FROM sales",
+    );
+    let orders = env.editing_shop.orders();
+    findings.expect_count("sales of edited orders", sales.len(), orders);
+
+    // Three mugs were paid with 30. Of the refund of 15, 10 repay the removed mug.
+    let wanted = json!({
+        "cancelled_by": null, "may_ship": 1, "mugs": "2", "net_sale": "15", "paid": "30", "refunded": "15",
+    });
+    for sale in &sales {
+        let reference = text(sale, "reference");
+        for (name, wanted) in wanted.as_object().expect("an object") {
+            let found = &sale[name];
+            if found != wanted {
+                findings.wrong(format!("sale {reference}: {name} is {found}, not {wanted}"));
+            }
         }
     }
 }
