@@ -1,11 +1,11 @@
 # `make` lists the targets. Building needs Rust, a C compiler and the OpenSSL headers. The tests also
-# need curl, PostgreSQL 13 or later, PgBouncer and nginx. Targets that install packages use apt-get,
-# and only as root or with passwordless sudo.
+# need curl, PostgreSQL 13 or later, PgBouncer, nginx and Python 3. Targets that install packages use
+# apt-get, and only as root or with passwordless sudo.
 
 CARGO ?= cargo
 
 .DEFAULT_GOAL := help
-.PHONY: help run demo build test test-erp test-odoo test-odoo-short test-shop test-server package test-breaks test-clients test-desk simulate bench bench-growth bench-stock bench-odoo dist chaos bench-faults lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
+.PHONY: help run demo build test test-erp test-odoo test-odoo-short test-shop test-server package test-breaks test-clients test-desk simulate simulate-api bench bench-growth bench-stock bench-odoo dist chaos bench-faults lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -24,16 +24,21 @@ build: ## build the service without running it
 	@sh tests/tools/need-openssl.sh
 	$(CARGO) build --locked
 
-test: ## run the tests and a short chaos run (installs PostgreSQL, PgBouncer, nginx; MATRIX=1: the full run, as in CI)
+test: ## run the tests and a short chaos run (installs PostgreSQL, PgBouncer, nginx, Python 3; MATRIX=1: the full run, as in CI)
 	@sh tests/tools/need-openssl.sh
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-bench.sh
+	@sh tests/tools/need-python.sh
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh
 
 simulate: ## simulate orders between a shop and an ERP (options: SEQUENCES=1000000, SEED=0)
-	SEQUENCES=$(or $(SEQUENCES),1000000) SEED=$(or $(SEED),0) $(CARGO) test --locked --test simulation -- --nocapture
+	SEQUENCES=$(or $(SEQUENCES),1000000) SEED=$(or $(SEED),0) $(CARGO) test --locked --test simulation -- --nocapture --skip public_api
 
-bench: dist ## run the benchmarks and update docs/benchmarks.md (options: QUICK=1, ONLY=backlog, SECONDS=10, AGAINST=binary)
+simulate-api: ## play simulated orders through the API, against the sample receivers (options: SEQUENCES=300, SEED=0)
+	@sh tests/tools/need-python.sh
+	SEQUENCES=$(or $(SEQUENCES),300) SEED=$(or $(SEED),0) $(CARGO) test --locked --test simulation -- --nocapture public_api
+
+bench: dist ## run the benchmarks and update docs/benchmarks.md (options: QUICK=1, ONLY=backlog, ONLY=checks, SECONDS=10, AGAINST=binary)
 	python3 -B tests/perf/bench.py $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY)) $(if $(SECONDS),--seconds $(SECONDS)) $(if $(AGAINST),--against $(AGAINST))
 
 bench-growth: dist ## benchmark large tables, the desk, retention and long polls (options: ROWS=100000, ONLY=desk)
@@ -57,6 +62,7 @@ dist:
 chaos: ## run the chaos tests and write docs/chaos-report.md (options: MINUTES=30, SEED)
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-bench.sh all
+	@sh tests/tools/need-python.sh
 	$(CARGO) build --locked --release --bin order-service
 	TEST_PROGRAM=$(abspath $(or $(CARGO_TARGET_DIR),target))/release/order-service \
 		$(CARGO) test --locked --test chaos -- --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED)) --report docs/chaos-report.md
@@ -146,7 +152,7 @@ settings: ## regenerate .env.example from src/config/mod.rs
 schema: ## regenerate docs/schema.sql from the migrations (needs PostgreSQL's server programs; compiles nothing)
 	@sh tests/tools/write-schema.sh
 
-check-contract: ## lint the OpenAPI spec and compile a TypeScript client from it (needs Node.js, npm)
+check-contract: ## lint the OpenAPI spec, and run clients that are generated from it (needs Node.js, npm, Python 3)
 	@sh tests/tools/check-contract.sh
 
 fuzz: ## fuzz the input parsers with libFuzzer (needs a C++ compiler; option: SECONDS=180)

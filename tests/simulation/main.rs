@@ -15,6 +15,7 @@ mod erp;
 mod generator;
 mod in_memory;
 mod oracle;
+mod public_api;
 mod regressions;
 mod shop;
 mod snapshot;

@@ -1,0 +1,560 @@
+//! Plays one sequence: the shop's events as commands, and the ERP's as the work of its staff.
+
+use chrono::{DateTime, SubsecRound, Utc};
+use model::body::Body;
+use serde_json::{Value, json};
+use support::samples::SampleReceiver;
+
+use super::oracle::{Receivers, ServiceView, ShopKnowledge};
+use super::system::{CHANNEL, Client, Command, System, wait_for};
+use crate::generator::{Accuracy, Direction, ErpEdit, Event, Product, Setup, Step, Webhook};
+use crate::shop::{NAMES, Refund, Shop, Status};
+
+/// The amount of each mistake of staff. The shop has whole euros, so no mistake of staff can cancel
+/// out a difference that has another cause.
+const MISTAKE: &str = "4.07";
+
+/// Whether an event can happen with the API and the sample ERP.
+pub fn can_play(event: Event) -> bool {
+    !matches!(
+        event,
+        // The API has no such status, and the sample has neither drafts nor money that is left to
+        // its staff.
+        Event::Complete
+            | Event::EditInErp(ErpEdit::DeleteCreditNote)
+            | Event::BookMoney(_, _, Accuracy::Right)
+            // These need an operator's answer, or an oracle that remembers the ERP's past.
+            | Event::RefundBrokenPiece(_)
+            | Event::RefundTax
+            | Event::RefundByHand(..)
+            | Event::Answer
+            | Event::RestoreBackup(_)
+    )
+}
+
+/// One order, from its purchase on.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub struct Play<'a> {
+    system: &'a System,
+    seed: u64,
+    reference: String,
+    order_id: String,
+    pub known: ShopKnowledge,
+    tick: i64,
+    commands: usize,
+    /// Whether the commands of this step are sent a second time.
+    repeats_commands: bool,
+    /// The path of the latest payment.
+    payment: String,
+    /// The path of each refund that the shop still has.
+    refunds: Vec<String>,
+    is_held: bool,
+    /// Whether the ERP has declined the shop's cancellation, and the shop has yet to take it back.
+    has_declined_cancellation: bool,
+    /// Whether the order may be cancelled without the shop knowing it yet.
+    may_be_cancelled_elsewhere: bool,
+    /// When staff last changed the sale.
+    sale_changed_at: DateTime<Utc>,
+}
+
+// The shop.
+impl<'a> Play<'a> {
+    /// Creates the order, and its payment if the customer pays at once.
+    pub fn purchase(system: &'a System, seed: u64, setup: Setup) -> Play<'a> {
+        let mut play = Play {
+            system,
+            seed,
+            reference: format!("{CHANNEL}/{seed}"),
+            order_id: String::new(),
+            known: ShopKnowledge::new(Shop::new(setup)),
+            tick: 0,
+            commands: 0,
+            repeats_commands: false,
+            payment: String::new(),
+            refunds: Vec::new(),
+            is_held: false,
+            has_declined_cancellation: false,
+            may_be_cancelled_elsewhere: false,
+            sale_changed_at: DateTime::default(),
+        };
+
+        let order = play.order_of(&play.known.shop);
+        let created = play.post("/v1/orders", &order).expect("it is new");
+        play.order_id = text(&created["orderId"]);
+
+        if play.known.shop.paid_at.is_some() {
+            assert!(play.pay(play.known.shop.paid));
+        }
+        play
+    }
+
+    pub fn step(&mut self, step: Step) {
+        if !step.erp_lags {
+            self.until_at_rest();
+        }
+        self.learn_of_cancellation();
+        self.tick += 1;
+        self.repeats_commands = step.webhook == Webhook::Twice;
+
+        match step.event {
+            Event::CancelInShop => self.cancel(),
+            Event::CancelAtDesk => self.cancel_as_operator(),
+            Event::Reopen => self.reopen(),
+            Event::Chargeback(at_most, _) => self.charge_back(at_most),
+            Event::WinDispute => self.win_dispute(),
+            event => {
+                self.in_shop(event);
+                self.in_erp(event);
+            }
+        }
+
+        if self.has_declined_cancellation {
+            self.has_declined_cancellation = self.post_to_order("reopen").is_none();
+        }
+        self.follow_hold();
+    }
+
+    /// Plays an event that changes the order's content or its money. If the service rejects the
+    /// command, the shop does not make the change.
+    fn in_shop(&mut self, event: Event) {
+        let before = self.known.shop.clone();
+        let mut after = before.clone();
+        after.play(event, self.tick);
+
+        // A full refund gives the order another status in the shop, but does not reopen it.
+        if before.status == Status::Cancelled {
+            after.status = Status::Cancelled;
+        }
+
+        let is_accepted = if after.paid_at != before.paid_at {
+            self.pay(after.paid)
+        } else if let Some(refund) = after.refunds.get(before.refunds.len()) {
+            self.refund(refund)
+        } else if after.refunds.len() < before.refunds.len() {
+            let path = self.refunds.pop().expect("the refund was sent");
+            self.post(&format!("{path}/withdraw"), &json!({}))
+                .expect("any refund can be withdrawn");
+            true
+        } else if self.order_of(&after) == self.order_of(&before) {
+            true
+        } else {
+            let (path, order) = (self.path(), self.order_of(&after));
+            self.send(Client::Shop, "PUT", &path, &order).is_some()
+        };
+
+        if is_accepted {
+            self.known.shop = after;
+        }
+    }
+
+    fn order_of(&self, shop: &Shop) -> Value {
+        let mut order = shop.snapshot().order.expect("it is valid");
+        order.channel = Some(CHANNEL.to_owned());
+        order.external_order_id = Some(self.seed.to_string());
+
+        serde_json::from_str(&order.to_json().to_string()).expect("it is JSON")
+    }
+
+    /// Whether payments and refunds have an id of the shop. Without one, only the idempotency key
+    /// keeps a retry from becoming a second booking in the ERP.
+    fn names_money(&self) -> bool {
+        self.seed.is_multiple_of(2)
+    }
+
+    fn pay(&mut self, amount: i64) -> bool {
+        let mut payment = json!({
+            "orderId": self.order_id, "amount": amount.to_string(), "currency": "EUR", "method": "card",
+        });
+        if self.names_money() {
+            payment["reference"] = json!(format!("pi_{}", self.tick));
+        }
+
+        let Some(created) = self.post("/v1/payments", &payment) else {
+            return false;
+        };
+        self.known.payments += 1;
+        self.payment = text(&created["links"]["self"]);
+        true
+    }
+
+    fn refund(&mut self, refund: &Refund) -> bool {
+        let amount = refund.amount.to_string();
+        let mut body = json!({"orderId": self.order_id, "amount": amount, "currency": "EUR"});
+        if let Some(product) = refund.piece {
+            body["items"] = json!([{"lineId": NAMES[product], "qty": "1", "amount": amount}]);
+        }
+        if self.names_money() {
+            body["externalRefundId"] = json!(format!("re_{}", self.tick));
+        }
+
+        let Some(created) = self.post("/v1/refunds", &body) else {
+            return false;
+        };
+        self.known.refunds += 1;
+        self.refunds.push(text(&created["links"]["self"]));
+        true
+    }
+
+    /// The bank takes a part of the payment back, once.
+    fn charge_back(&mut self, at_most: i64) {
+        let amount = at_most.min(self.known.shop.cash);
+        if amount <= 0 || self.known.reversals > 0 {
+            return;
+        }
+
+        let path = format!("{}/reverse", self.payment);
+        let reversal = json!({"reference": "dp_1", "amount": amount.to_string()});
+        self.post(&path, &reversal).expect("it has that much");
+
+        self.known.reversals += 1;
+        self.known.shop.cash -= amount;
+        self.known.shop.charged_back = amount;
+    }
+
+    /// The money of the chargeback comes back, unless the order no longer costs that much.
+    fn win_dispute(&mut self) {
+        let shop = &self.known.shop;
+        let amount = shop.charged_back;
+        if amount == 0 || shop.rest() - shop.cash < amount {
+            return;
+        }
+
+        if self.pay(amount) {
+            self.known.shop.cash += amount;
+            self.known.shop.charged_back = 0;
+        }
+    }
+
+    /// The shop's order counts as cancelled only once the ERP has agreed.
+    fn cancel(&mut self) {
+        if self.known.shop.status == Status::Cancelled {
+            return;
+        }
+        let Some(response) = self.post_to_order("cancel") else {
+            return;
+        };
+
+        let operation = text(&response["links"]["operation"]);
+        let status = wait_for(&format!("the end of {operation}"), || {
+            let status = text(&self.system.get(&operation)["status"]);
+            (status != "processing").then_some(status)
+        });
+
+        if status == "succeeded" {
+            self.known.shop.status = Status::Cancelled;
+        } else {
+            self.has_declined_cancellation = true;
+        }
+    }
+
+    fn cancel_as_operator(&mut self) {
+        self.may_be_cancelled_elsewhere = true;
+        self.known.has_operator_cancelled = true;
+
+        let path = format!("{}/cancel", self.path());
+        self.send(Client::Operator, "POST", &path, &json!({}));
+    }
+
+    /// Reads what the shop's receiver has heard.
+    fn learn_of_cancellation(&mut self) {
+        let rows = format!(
+            "orders WHERE reference = '{}' AND status = 'cancelled'",
+            self.reference
+        );
+        if self.system.shop.database().count(&rows) > 0 {
+            self.known.shop.status = Status::Cancelled;
+        }
+    }
+
+    /// Ends a hold or a cancellation.
+    fn reopen(&mut self) {
+        if self.known.shop.status == Status::Cancelled {
+            // This comes first, because the order can be cancelled again as soon as it is reopened.
+            self.system.shop.database().execute(&format!(
+                "UPDATE orders SET status = 'active' WHERE reference = '{}'",
+                self.reference
+            ));
+
+            if self.post_to_order("reopen").is_none() {
+                return;
+            }
+        }
+
+        self.known.shop.reopen();
+    }
+
+    /// Holds the goods while the shop has a paid order on hold.
+    fn follow_hold(&mut self) {
+        let shop = &self.known.shop;
+        let should_be_held = shop.status == Status::OnHold && shop.paid_at.is_some();
+        if shop.status == Status::Cancelled || should_be_held == self.is_held {
+            return;
+        }
+
+        let action = if should_be_held { "hold" } else { "release" };
+        self.post_to_order(action).expect("any order can be held");
+        self.is_held = should_be_held;
+    }
+}
+
+// The ERP's staff. Their mistakes have no command in the sample, and are made in its database.
+impl Play<'_> {
+    /// Does nothing if the event happens elsewhere.
+    fn in_erp(&mut self, event: Event) {
+        match event {
+            Event::ShipAll => self.staff(&["ship"]),
+            Event::ShipPiece(product) => self.move_piece("ship", product),
+            Event::Return(product) => self.move_piece("return", product),
+            Event::Invoice => self.staff(&["invoice"]),
+            Event::CancelInErp => {
+                self.may_be_cancelled_elsewhere = true;
+                self.staff(&["cancel"]);
+            }
+            Event::EditInErp(edit) => self.edit_sale(edit),
+            Event::BookMoney(direction, _, accuracy) => self.book_wrongly(direction, accuracy),
+            Event::EnterPaymentAgain(_) => {
+                // Staff wait for the payment, so that no retry finds it without its reference.
+                self.until_at_rest();
+                self.change_sale(
+                    "UPDATE money SET reference = NULL WHERE sale = $SALE AND kind = 'payment'",
+                );
+            }
+            _ => {}
+        }
+    }
+
+    fn move_piece(&mut self, command: &str, product: Product) {
+        self.staff(&[command, "--line", NAMES[product], "--qty", "1"]);
+    }
+
+    /// Runs a command of the sample, which rejects what is not possible now.
+    fn staff(&mut self, arguments: &[&str]) {
+        let output = self
+            .system
+            .staff(&[arguments, &[self.reference.as_str()]].concat());
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(!errors.contains("Traceback"), "{errors}");
+
+        if output.status.success() {
+            self.note_change_of_sale();
+        }
+    }
+
+    fn edit_sale(&mut self, edit: ErpEdit) {
+        const IS_READY: &str = "sale IN (SELECT id FROM sales WHERE id = $SALE AND may_ship \
+            AND cancelled_by IS NULL) AND qty - shipped > 0";
+        const CAN_BE_LOWERED: &str = "id = $SALE AND cancelled_by IS NULL AND net_sale - 5 > 0";
+        const IS_INVOICED: &str = "(SELECT sum(total) FROM documents WHERE sale = $SALE) > 5";
+
+        let lower = format!("UPDATE sales SET net_sale = round(net_sale - {MISTAKE}, 2)");
+        let change_qty = |product: Product, change: &str| {
+            let name = NAMES[product];
+            format!("UPDATE lines SET qty = qty {change} WHERE {IS_READY} AND name = '{name}'")
+        };
+
+        let statements = match edit {
+            ErpEdit::Discount => format!("{lower} WHERE {CAN_BE_LOWERED}"),
+            ErpEdit::Credit(_) => format!(
+                "{lower} WHERE {CAN_BE_LOWERED} AND {IS_INVOICED}; \
+                 INSERT INTO documents SELECT NULL, $SALE, '-{MISTAKE}', '[]' WHERE changes() > 0"
+            ),
+            ErpEdit::ChangeTax(_) => {
+                r#"UPDATE sales SET taxes = replace(taxes, '"rate": "19"', '"rate": "20"') WHERE id = $SALE"#
+                    .to_owned()
+            }
+            ErpEdit::AddLine => "INSERT OR IGNORE INTO lines (sale, name, sku, qty) \
+                SELECT id, 'pen', 'pen', '1' FROM sales WHERE id = $SALE"
+                .to_owned(),
+            ErpEdit::RemovePiece(product) => change_qty(product, "- 1"),
+            ErpEdit::ShipExtra(product) => change_qty(product, "+ 1"),
+            ErpEdit::DropDelivery => format!("UPDATE lines SET qty = shipped WHERE {IS_READY}"),
+            ErpEdit::Confirm => {
+                "UPDATE sales SET may_ship = 1, cancelled_by = NULL WHERE id = $SALE".to_owned()
+            }
+            ErpEdit::DeleteCreditNote => unreachable!("the sample has no drafts"),
+        };
+        self.change_sale(&statements);
+
+        if matches!(edit, ErpEdit::ShipExtra(_)) {
+            self.staff(&["ship"]);
+        }
+    }
+
+    /// Books the newest payment or refund a second time, or changes its amount.
+    fn book_wrongly(&mut self, direction: Direction, accuracy: Accuracy) {
+        let kind = match direction {
+            Direction::Incoming => "payment",
+            Direction::Outgoing => "refund",
+        };
+        let is_newest = format!(
+            "rowid = (SELECT max(rowid) FROM money WHERE sale = $SALE AND kind = '{kind}')"
+        );
+
+        let statement = if accuracy == Accuracy::Twice {
+            format!(
+                "INSERT INTO money SELECT sale, kind, NULL, amount FROM money WHERE {is_newest}"
+            )
+        } else {
+            format!("UPDATE money SET amount = round(amount + {MISTAKE}, 2) WHERE {is_newest}")
+        };
+        self.change_sale(&statement);
+    }
+
+    /// Runs statements in the ERP's database, with the id of this sale in place of `$SALE`.
+    pub fn change_sale(&mut self, statements: &str) {
+        let sale = format!(
+            "(SELECT id FROM sales WHERE reference = '{}')",
+            self.reference
+        );
+        let statements = statements.replace("$SALE", &sale);
+
+        let erp = self.system.erp.database();
+        erp.execute(&format!("BEGIN IMMEDIATE; {statements}; COMMIT"));
+        self.note_change_of_sale();
+    }
+
+    /// The sample's own request for a check can be lost with the killed service, and can be served
+    /// before this time is taken. So the test asks once more.
+    fn note_change_of_sale(&mut self) {
+        #[expect(clippy::disallowed_methods, reason = "the service's clock is this one")]
+        let now = Utc::now();
+
+        // The service's times have milliseconds.
+        self.sale_changed_at = now.trunc_subsecs(3);
+        self.system.ask_for_check(&self.reference);
+    }
+}
+
+// The API.
+impl Play<'_> {
+    fn path(&self) -> String {
+        format!("/v1/orders/{}", self.order_id)
+    }
+
+    fn post_to_order(&mut self, action: &str) -> Option<Value> {
+        let path = format!("{}/{action}", self.path());
+        self.post(&path, &json!({}))
+    }
+
+    fn post(&mut self, path: &str, body: &Value) -> Option<Value> {
+        self.send(Client::Shop, "POST", path, body)
+    }
+
+    /// Sends a command under a new key. Returns `None` if the service rejects it, and panics if the
+    /// shop can know of no reason for that.
+    fn send(&mut self, client: Client, method: &str, path: &str, body: &Value) -> Option<Value> {
+        self.commands += 1;
+        let command = Command {
+            client,
+            method,
+            path,
+            key: &format!("key-{}-{}", self.seed, self.commands),
+            body,
+        };
+
+        let response = self.system.send(&command);
+        if self.repeats_commands {
+            assert_eq!(self.system.send(&command), response, "{path} is replayed");
+        }
+
+        let (status, body) = response;
+        if status < 300 {
+            return Some(body);
+        }
+
+        let reopens_refunded_order = path.ends_with("/reopen") && self.known.shop.rest() <= 0;
+        let has_reason = self.may_be_cancelled_elsewhere || reopens_refunded_order;
+        assert!(
+            status == 409 && has_reason,
+            "{}: {method} {path}: {body}",
+            self.reference
+        );
+        None
+    }
+
+    /// Waits until every message has arrived, and the service has checked the sale since its last
+    /// change. The service has to make that check by itself after its own messages.
+    pub fn until_at_rest(&self) {
+        wait_for(&format!("{} to come to rest", self.reference), || {
+            // An order that is cancelled before its export has no sale to check.
+            if !self.has_sale() {
+                self.end_of_last_delivery()?;
+                return (!self.has_sale()).then_some(());
+            }
+
+            let check = self.system.get(&format!("{}/check", self.path()));
+            let checked_at = time(&check["checkedAt"])?;
+            if check["verdict"] == "not_checked" || checked_at < self.sale_changed_at {
+                return None;
+            }
+
+            // The messages are read last, because the check may have found news for the shop.
+            (self.end_of_last_delivery()? <= checked_at).then_some(())
+        });
+    }
+
+    fn has_sale(&self) -> bool {
+        let sales = format!("sales WHERE reference = '{}'", self.reference);
+        self.system.erp.database().count(&sales) > 0
+    }
+
+    /// When the last message to the ERP has ended. `None` while any message is under way.
+    fn end_of_last_delivery(&self) -> Option<DateTime<Utc>> {
+        let path = format!("/v1/operations?orderId={}&limit=100", self.order_id);
+        let page = self.system.get(&path);
+
+        let mut last = DateTime::default();
+        for operation in page["operations"].as_array().expect("a list") {
+            assert_ne!(operation["status"], "unresolved", "{operation}");
+
+            let completed_at = time(&operation["completedAt"])?;
+            if !operation["erp"].is_null() {
+                last = last.max(completed_at);
+            }
+        }
+        Some(last)
+    }
+
+    /// What the API says about the order.
+    pub fn service_view(&mut self) -> ServiceView {
+        self.learn_of_cancellation();
+
+        let order = self.system.get(&self.path());
+        let check = self.system.get(&format!("{}/check", self.path()));
+        ServiceView::new(&order, &check, self.listed_issues())
+    }
+
+    /// The code of each of the order's entries in the list of issues.
+    fn listed_issues(&self) -> Vec<String> {
+        let mut codes = Vec::new();
+
+        let mut path = "/v1/stuck?limit=100".to_owned();
+        loop {
+            let page = self.system.get(&path);
+            for list in ["stuck", "deliveries"] {
+                let entries = page[list].as_array().expect("a list").iter();
+                let of_order = entries.filter(|entry| entry["orderId"] == self.order_id);
+                codes.extend(of_order.map(|entry| text(&entry["code"])));
+            }
+
+            let Some(cursor) = page["nextCursor"].as_str() else {
+                return codes;
+            };
+            path = format!("/v1/stuck?limit=100&cursor={cursor}");
+        }
+    }
+
+    /// What the two receivers have stored for the order.
+    pub fn receivers(&self) -> Receivers {
+        let [erp, shop] = [&self.system.erp, &self.system.shop].map(SampleReceiver::database);
+        Receivers::read(&erp, &shop, &self.reference)
+    }
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().expect("it is text").to_owned()
+}
+
+fn time(value: &Value) -> Option<DateTime<Utc>> {
+    Some(value.as_str()?.parse().expect("it is a time"))
+}
