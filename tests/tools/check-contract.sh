@@ -1,58 +1,106 @@
 #!/bin/sh
-# Checks openapi/openapi.json with tools that are not ours: Redocly lints it, openapi-typescript makes types of it, and tsc
-# compiles a small client that uses them. The tools are installed under target/, by npm.
+# Checks openapi/openapi.json with tools that are not ours. Redocly lints it. openapi-typescript and
+# openapi-python-client generate clients from it with their defaults, and each client creates and
+# edits the README's order on a service with the sandbox ERP. The tools are installed under target/.
+#
+# PROGRAM names a service that is already built.
 
 set -eu
 
-tools=target/check-contract
-document=openapi/openapi.json
+PYTHON_GENERATOR_VERSION=0.29.1
+
+root=$(pwd)
+tools=$root/target/check-contract
+bin=$tools/node_modules/.bin
+clients=$root/tests/tools/generated-clients
+document=$root/openapi/openapi.json
+program=${PROGRAM:-$root/target/debug/order-service}
 
 if ! command -v npm >/dev/null 2>&1; then
     echo "make check-contract needs Node.js 20 or newer with npm. Debian, Ubuntu: sudo apt-get install npm" >&2
     exit 1
 fi
 
-mkdir -p "$tools"
-cat >"$tools/package.json" <<'PACKAGE'
+place=$(mktemp -d)
+service=
+
+stop() {
+    if [ -n "$service" ]; then
+        kill "$service" 2>/dev/null || true
+        wait "$service" 2>/dev/null || true
+    fi
+}
+trap 'stop; rm -rf -- "$place"' EXIT
+trap 'exit 130' INT TERM
+
+install_tools() {
+    mkdir -p "$tools"
+    cat >"$tools/package.json" <<'PACKAGE'
 {
   "private": true,
-  "dependencies": { "@redocly/cli": "2.77.0", "openapi-typescript": "7.13.0", "typescript": "5.9.3" }
+  "dependencies": {
+    "@redocly/cli": "2.77.0",
+    "openapi-fetch": "0.17.0",
+    "openapi-typescript": "7.13.0",
+    "typescript": "5.9.3"
+  }
 }
 PACKAGE
-npm install --prefix "$tools" --no-audit --no-fund --silent
-bin=$tools/node_modules/.bin
+    npm install --prefix "$tools" --no-audit --no-fund --silent
 
-REDOCLY_TELEMETRY=off "$bin/redocly" lint --config openapi/redocly.yaml "$document"
-
-# Without the option every field that has a default would have to be sent.
-"$bin/openapi-typescript" "$document" --default-non-nullable=false --output "$tools/contract.d.ts"
-cat >"$tools/client.ts" <<'CLIENT'
-import type { components, operations } from "./contract";
-
-type Order = components["schemas"]["OrderInput"];
-type Accepted = operations["ordersCreate"]["responses"]["201"]["content"]["application/json"];
-type Problem = components["schemas"]["Problem"];
-
-const smallest: Order = { customerId: "cus_123", currency: "EUR", items: [{ sku: "ABC", qty: 2 }] };
-
-export async function send(base: string, apiKey: string, intent: string): Promise<Accepted> {
-  const response = await fetch(base + "/v1/orders", {
-    method: "POST",
-    headers: { Authorization: `Bearer ${apiKey}`, "Idempotency-Key": intent, "Content-Type": "application/json" },
-    body: JSON.stringify(smallest),
-  });
-  if (response.status === 201) return (await response.json()) as Accepted;
-  const problem = (await response.json()) as Problem;
-  if (problem.retry.advised && problem.retry.sameKey) return send(base, apiKey, intent);
-  throw new Error(`${problem.error}: ${problem.message}`);
+    python3 -m venv "$tools/venv"
+    "$tools/venv/bin/pip" install --quiet --disable-pip-version-check "openapi-python-client==$PYTHON_GENERATOR_VERSION"
 }
 
-export const laterCode: Problem["error"] = "AddedInALaterRelease";
+generate_clients() {
+    "$bin/openapi-typescript" "$document" --output "$tools/contract.d.ts"
+    cp "$clients/client.mts" "$tools/"
+    "$bin/tsc" --strict --target es2022 --module nodenext --lib es2022,dom,dom.iterable "$tools/client.mts"
 
-// @ts-expect-error: an order needs lines.
-export const empty: Order = { customerId: "cus_123", currency: "EUR" };
-// @ts-expect-error: unknown fields are rejected.
-export const unknown: Order = { ...smallest, colour: "red" };
-CLIENT
-"$bin/tsc" --noEmit --strict --target es2022 --lib es2022,dom --skipLibCheck false "$tools/client.ts"
-echo "the TypeScript client generated from the OpenAPI spec compiles"
+    # The generator formats its output with the ruff that it has brought along.
+    PATH="$tools/venv/bin:$PATH" openapi-python-client generate --path "$document" --meta none \
+        --output-path "$place/order_client" --fail-on-warning
+}
+
+# Where the service listens, once it says so.
+address() {
+    tries=0
+    while ! grep -q 'serving http://' "$place/service.log"; do
+        tries=$((tries + 1))
+        if [ "$tries" -gt 600 ] || ! kill -0 "$service" 2>/dev/null; then
+            cat "$place/service.log" >&2
+            return 1
+        fi
+        sleep 0.1
+    done
+    sed -n 's/.*serving \(http:[^,]*\),.*/\1/p' "$place/service.log" | head -n 1
+}
+
+# Runs a client under a tenant of its own, so that each can create the same order.
+run_client() {
+    tenant=$1
+    shift
+
+    api_key=$("$program" key add --tenant "$tenant" --client shop --scopes orders:read,orders:write,operations:read)
+    "$program" erp set --tenant "$tenant" --kind sandbox
+    URL=$url KEY=$api_key "$@"
+}
+
+if [ -z "${PROGRAM:-}" ]; then
+    ${CARGO:-cargo} build --locked --quiet
+fi
+install_tools
+REDOCLY_TELEMETRY=off "$bin/redocly" lint --config openapi/redocly.yaml "$document"
+generate_clients
+
+# The directory has no .env, so no setting of a developer reaches the service.
+cd "$place"
+export DATABASE_URL="sqlite://$place/orders.db" ORDERS_BIND=127.0.0.1:0 ORDERS_METRICS_BIND='' ORDERS_DEMO=off
+"$program" migrate >"$place/migrate.log"
+: >"$place/service.log"
+RUST_LOG=warn,order_service=info "$program" serve >>"$place/service.log" 2>&1 &
+service=$!
+url=$(address)
+
+run_client typescript node "$tools/client.mjs"
+run_client python env PYTHONPATH="$place" "$tools/venv/bin/python" "$clients/client.py"
