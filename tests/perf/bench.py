@@ -2,7 +2,7 @@
 
 The measurements are interleaved and repeated three times, so that a noisy machine affects all alike.
 `QUICK=1` runs one short round and only prints; `ONLY=backlog` runs one part. `AGAINST=binary` also compares
-the service with another build. A full run fails if a result is beyond its limit.
+the service with another build, and `checks.py` describes `ONLY=checks`. A full run fails if a result is beyond its limit.
 """
 
 import argparse
@@ -16,6 +16,7 @@ from pathlib import Path
 from statistics import median
 
 import chart
+import checks
 import report
 from bulk_load import ORDER
 from fixtures import PROGRAM, TENANT, Erp, Postgres, Service, until
@@ -181,12 +182,32 @@ def line(measured, key, runs):
     return [title, str(at_a_time), report.number(ratio), *report.cells(runs)]
 
 
+def table_of_limits(limited):
+    """Each result beside its floor and its ceiling."""
+    rows = [[name, *map(report.number, values)] for name, *values in limited]
+    return report.table(["", "measured", "floor", "ceiling"], rows)
+
+
+def measure_checks(postgres, asked):
+    """Prints what checks cost, and writes that section of the page after a run of the full size. Returns the limits."""
+    seconds, pairs = (2, 1) if asked.quick else (4, checks.PAIRS)
+    rows, limited = checks.measure(postgres, asked.program.resolve(), seconds, asked.open_orders, pairs)
+
+    heading = f"{report.machine(postgres)}, {asked.open_orders:,} open orders, {seconds} s per measurement."
+    section = f"{heading}\n\n{report.table(checks.HEAD, rows)}\n\n{table_of_limits(limited)}"
+    print(section, flush=True)
+    if asked.quick or asked.open_orders != checks.OPEN_ORDERS:
+        return []
+
+    report.put("make bench ONLY=checks", section)
+    return limited
+
+
 def write(machine, measured, limited):
     """Writes the page and its picture."""
     figures = {key: report.medians(runs) for key, runs in measured.items()}
     results = report.table(HEAD, [line(measured, key, runs) for key, runs in measured.items()])
-    rows = [[name, *map(report.number, values)] for name, *values in limited]
-    report.put("make bench", f"{machine}.\n\n{results}\n\n{report.table(['', 'measured', 'floor', 'ceiling'], rows)}")
+    report.put("make bench", f"{machine}.\n\n{results}\n\n{table_of_limits(limited)}")
 
     def bar(name, *key):
         rates = [run.rate for run in measured[key]]
@@ -212,6 +233,8 @@ def main():
     arguments.add_argument("--only", default="", help="the part to measure, such as orders-16; it writes no page")
     arguments.add_argument("--seconds", type=int, default=10, help="the length of each measurement")
     arguments.add_argument("--against", type=Path, help="another build; with --only against, nothing else runs")
+    arguments.add_argument("--program", type=Path, default=PROGRAM, help="the build whose checks are measured")
+    arguments.add_argument("--open-orders", type=int, default=checks.OPEN_ORDERS, help="how many orders are checked")
     asked = arguments.parse_args()
     rounds, seconds = (1, 3) if asked.quick else (3, asked.seconds)
     parts = {f"orders-{connections}": partial(orders, connections=connections) for connections in (1, 16, 64)}
@@ -228,17 +251,20 @@ def main():
             print(table, flush=True)
             if not asked.quick:
                 report.put("make bench AGAINST", f"{machine}.\n\n{table}")
-        print(report.aligned(HEAD))
+        limited = measure_checks(postgres, asked) if "checks".startswith(asked.only) else []
+        if chosen:
+            print(report.aligned(HEAD))
         for part in chosen * rounds:
             for *key, figures in part(postgres, seconds):
                 measured[*key].append(figures)
                 print(report.aligned(line(measured, key, [figures])), flush=True)
     if not asked.quick and not asked.only:
-        limited = limits(measured)
-        write(machine, measured, limited)
-        beyond = [name for name, value, floor, ceiling in limited if (value < floor if floor else value > ceiling)]
-        if beyond:
-            raise SystemExit(f"beyond the limit: {'; '.join(beyond)}")
+        limits_of_parts = limits(measured)
+        write(machine, measured, limits_of_parts)
+        limited += limits_of_parts
+    beyond = [name for name, value, floor, ceiling in limited if (value < floor if floor else value > ceiling)]
+    if beyond:
+        raise SystemExit(f"beyond the limit: {'; '.join(beyond)}")
 
 
 if __name__ == "__main__":

@@ -150,10 +150,10 @@ class Postgres(Place):
         return self.run("psql", "-XAtq", "-v", "ON_ERROR_STOP=1", "-d", database, input=sql).strip()
 
     @contextlib.contextmanager
-    def database(self):
-        """A database of its own, for as long as it is used, and a disk at rest."""
+    def database(self, template="template1"):
+        """A copy of the template, for as long as it is used, and a disk at rest."""
         name = f"orders_{random.randrange(10**9)}"
-        self.query("postgres", f"CREATE DATABASE {name}")
+        self.query("postgres", f"CREATE DATABASE {name} TEMPLATE {template}")
         self.query("postgres", "CHECKPOINT")
         try:
             yield name
@@ -205,10 +205,10 @@ class Service(Place):
             raise SystemExit(f"order-service {' '.join(arguments)} failed:\n{done.stderr}")
         return done.stdout.strip()
 
-    def connect(self, erp):
+    def connect(self, erp, options=""):
         """Gives the tenant this ERP."""
-        url = f"http://{erp.address}/hooks"
-        self.run(*f"erp set --tenant {TENANT} --kind webhook --url {url} --secret-env ORDERS_SECRET_ERP".split())
+        webhook = f"--kind webhook --url http://{erp.address}/hooks --secret-env ORDERS_SECRET_ERP"
+        self.run(*f"erp set --tenant {TENANT} {webhook} {options}".split())
 
     def serve(self, **settings):
         """Starts it, and returns when it is ready."""
@@ -278,7 +278,7 @@ class Service(Place):
 
 
 class Erp(Place):
-    """An ERP that accepts everything immediately and logs each message: an nginx."""
+    """An ERP that accepts everything immediately and logs each request: an nginx. `lookup` is its response to one."""
 
     CONFIGURATION = """
         daemon off; master_process off; pid {home}/pid; events {{ }}
@@ -287,14 +287,18 @@ class Erp(Place):
             scgi_temp_path {home}/scgi; uwsgi_temp_path {home}/uwsgi;
             log_format arrival '$msec $http_webhook_id'; access_log {home}/arrivals arrival;
             keepalive_requests 1000000000;
-            server {{ listen {address}; location / {{ return 200 '{{}}'; }} }}
+            server {{
+                listen {address};
+                location / {{ return 200 '{{}}'; }}
+                location ~ ^/hooks/ {{ access_log {home}/lookups arrival; return 200 '{lookup}'; }}
+            }}
         }}"""
 
-    def __init__(self):
+    def __init__(self, lookup="{}"):
         super().__init__()
         self.address = f"127.0.0.1:{free_port()}"
         file = self.home / "nginx.conf"
-        file.write_text(self.CONFIGURATION.format(home=self.home, address=self.address))
+        file.write_text(self.CONFIGURATION.format(home=self.home, address=self.address, lookup=lookup))
         self.process = start(self.home, "nginx", "-p", self.home, "-c", file, "-e", self.home / "log")
         until("the ERP listens", lambda: (self.home / "pid").exists())
 
@@ -302,3 +306,12 @@ class Erp(Place):
         """When each message came, in seconds, and its name."""
         lines = (self.home / "arrivals").read_text().splitlines()
         return [(float(when), name) for when, name in (line.split() for line in lines)]
+
+    def lookups(self):
+        """One line for each lookup."""
+        return (self.home / "lookups").read_text().splitlines()
+
+    def forget(self):
+        """Empties the logs."""
+        for name in ("arrivals", "lookups"):
+            (self.home / name).write_text("")
