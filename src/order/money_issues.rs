@@ -7,6 +7,7 @@ use model::comparison::{Comparison, DifferenceKind, outgoing_left_to_staff};
 use model::ledger::{Fulfilment, Ledger, LedgerEvent, RefundEntry, Stop};
 use model::order::diff::{ChangedField, OrderChange};
 use model::refund::ReturnedVia;
+use model::sale::payout_name;
 use rust_decimal::Decimal;
 
 use super::decision::issue_about_amount;
@@ -247,7 +248,8 @@ pub(super) fn payout_by_hand(
 /// Whether `cause` is the issue of a stopped payout, and net paid differs by more than that.
 ///
 /// A payout of 30 is stopped, so the ERP has 30 too much. If it has 130 too much, the other 100 are
-/// a difference of their own, unless staff have yet to book as much in refunds and reversals.
+/// a difference of their own, unless staff have yet to book as much in refunds and reversals. The
+/// ERP may also have too little, as far as staff have yet to book payments.
 pub(super) fn is_gap_beyond_stopped_payout(
     cause: &Issue,
     comparison: &Comparison,
@@ -263,10 +265,25 @@ pub(super) fn is_gap_beyond_stopped_payout(
     let minor_digits = ledger.order().minor_digits();
     let books = comparison.books.as_ref();
     let rounding = books.map_or(Decimal::ZERO, |books| books.tolerance(minor_digits));
-    let explained = stopped + outgoing_left_to_staff(ledger, comparison) + rounding;
+    let highest_gap = stopped + outgoing_left_to_staff(ledger, comparison) + rounding;
+    let lowest_gap = -incoming_left_to_staff(ledger, comparison) - rounding;
+    let explained = lowest_gap..=highest_gap;
 
     let mut differences = comparison.differences.iter();
-    differences.any(|one| one.kind == DifferenceKind::NetPaid && one.gap().abs() > explained)
+    differences.any(|one| one.kind == DifferenceKind::NetPaid && !explained.contains(&one.gap()))
+}
+
+/// The sum of the order's payments that the service does not book, such as bank transfers.
+fn incoming_left_to_staff(ledger: &Ledger, comparison: &Comparison) -> Decimal {
+    let payout_names: Vec<String> = ledger.refunds().iter().map(payout_name).collect();
+    let booked_by_service: Decimal = comparison
+        .payments
+        .iter()
+        .filter(|booking| !payout_names.contains(&booking.name))
+        .map(|payment| payment.shop)
+        .sum();
+
+    ledger.paid() + ledger.paid_ahead() - booked_by_service
 }
 
 #[cfg(test)]
@@ -283,6 +300,27 @@ mod tests {
     fn paid(id: &str) -> LedgerEvent {
         let payment = parse(r#"{"orderId":"o","currency":"EUR","amount":"100","method":"card"}"#);
         LedgerEvent::Paid(id.to_owned(), payment)
+    }
+
+    #[test]
+    fn a_stopped_payout_explains_a_gap_as_far_as_staff_have_yet_to_book_payments() {
+        let order = parse(
+            r#"{"customerId":"c","currency":"EUR","totals":{"gross":"100"},"items":[
+            {"lineId":"1","sku":"A","qty":1,"total":"100"}]}"#,
+        );
+        let ledger = Ledger::new(order).apply(&paid("first")).unwrap();
+        let stopped = issue_about_amount(IssueCode::PayoutStopped, Decimal::TEN, &ledger);
+
+        // The service has booked 40 of the 100, and the other 60 are left to staff.
+        for (in_erp, is_beyond) in [(39, true), (40, false), (110, false), (111, true)] {
+            let comparison = parse(&format!(
+                r#"{{"payments":[{{"name":"card","shop":"40","erp":"40","sameCustomer":true}}],
+                "differences":[{{"kind":"net_paid","shop":"100","erp":"{in_erp}"}}]}}"#
+            ));
+
+            let result = is_gap_beyond_stopped_payout(&stopped, &comparison, &ledger);
+            assert_eq!(result, is_beyond, "{in_erp}");
+        }
     }
 
     #[test]
