@@ -1,4 +1,4 @@
-//! The JSON form of a [`Sale`](super::Sale), in which any ERP can describe its sale.
+//! The JSON form of a [`Sale`], in which any ERP can describe its sale.
 //!
 //! Only `status` is required. A section that is absent is not checked, and an empty list says that
 //! the ERP has none. So `"payments": []` differs from an order that was paid, and a report without
