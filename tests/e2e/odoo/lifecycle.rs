@@ -8,7 +8,7 @@ use order_service::commands::withdraw_refund::WithdrawShopRefund;
 use serde_json::{Value, json};
 
 use super::tenant::Tenant;
-use support::world::{World, on_postgres};
+use support::world::{TENANT, World, on_postgres};
 
 /// A line at 10 EUR a piece, plus 19 %.
 fn line(line_id: &str, sku: &str, qty: u32) -> Value {
@@ -27,7 +27,7 @@ fn order(number: &str, lines: &[Value], city: &str) -> Value {
 
 fn issues(world: &World) -> Vec<Value> {
     world
-        .rows("SELECT code FROM issues ORDER BY created_at")
+        .rows("SELECT code FROM issues WHERE state = 'open' ORDER BY created_at")
         .iter()
         .map(|row| row["code"].clone())
         .collect()
@@ -233,6 +233,14 @@ on_postgres! {
         tenant.press("stock.picking", "action_cancel");
         assert_eq!(state("short").await, is("shipped", &["short_delivery"]));
         tenant.refund_pieces(&order_id, "1", 1, "account.move/load").await;
+
+        // The refund could also be for the mug that has arrived, and the other would still be owed.
+        assert_eq!(state("short").await, is("shipped", &["refunded_goods_unclear"]));
+        let operator = world.caller(TENANT, "operator", &["operations:read", "operations:manage"]);
+        let listed = operator.get("/v1/stuck").await.expect(200).json();
+        let question = listed["deliveries"][0]["deliveryId"].as_str().expect("an id");
+        let answer = json!({"outcome": "answer", "answer": "unshipped"});
+        operator.post(&format!("/v1/deliveries/{question}/resolve"), "answer", &answer).await.expect(200);
         assert_eq!(state("short").await, is("shipped", &[]));
 
         // The shop counts grams and Odoo kilograms, of which a refund has taken one off the sale.
