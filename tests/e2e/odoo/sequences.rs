@@ -53,14 +53,18 @@ on_postgres! {
         shop.expect("sale 24.90 2", &[]);
         assert_eq!(shop.tenant.close_books(), "43.60 -12.90 -25.80 20.00");
 
-        // The refund comes first, and its credit note is posted as well.
-        for (named, books) in [(&[][..], "41.80 -24.00 0.00"), (&[(BOOK, 1)], "41.80 -24.00")] {
+        // The refund comes first, and its credit note is posted as well. Without lines it has credited
+        // tax at both rates, although only the book is removed, so the books have the wrong tax.
+        for (named, issues, books) in [
+            (&[][..], &["tax_differs"][..], "41.80 -24.00 0.00"),
+            (&[(BOOK, 1)], &[], "41.80 -24.00"),
+        ] {
             shop.buy(&[(MUG, 1), (BOOK, 1)]).await;
             shop.tenant.close_books();
             shop.refund("24.00", named).await;
             shop.tenant.close_books();
             shop.edit(&[(MUG, 1)]).await;
-            shop.expect("sale 17.80 1", &[]);
+            shop.expect("sale 17.80 1", issues);
             assert_eq!(shop.tenant.close_books(), books);
         }
 
