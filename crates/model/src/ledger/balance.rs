@@ -153,9 +153,16 @@ impl Balance {
     /// The refund moves no more money than the customer has paid, and its rest is waived. The money
     /// that it moves repays any overpayment first. With 100 paid for a total of 70, a refund of 40
     /// repays 30. With 25 paid for a total of 70, the same refund repays nothing, and waives 15.
+    ///
+    /// A reversal waives nothing, because a payment provider can still refund a payment that was
+    /// charged back. With 100 paid and reversed, a refund of 30 takes net paid to -30.
     #[must_use]
     pub fn with_refund(&self, amount: Decimal) -> Balance {
-        let available = self.paid_for_sale().max(Decimal::ZERO);
+        let never_reversed = Balance {
+            reversed: Decimal::ZERO,
+            ..*self
+        };
+        let available = never_reversed.paid_for_sale().max(Decimal::ZERO);
         let moved_money = amount.min(available);
         let repayment = moved_money.min(self.overpaid());
 

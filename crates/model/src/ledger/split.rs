@@ -321,13 +321,10 @@ impl Ledger {
             .sum();
         let repayment = possible_repayment.min(refund.amount - must_stay_credit);
 
-        let beyond_paid = after.waived - before.waived;
-        let waived = (beyond_paid - self.possibly_counted_twice()).max(Decimal::ZERO);
-
         // The refund starts as a pure credit, and then gives the repayment up.
         let split = Split {
             repaid: Decimal::ZERO,
-            waived,
+            waived: after.waived - before.waived,
             items,
             returns: Vec::new(),
             assumed_unshipped: Vec::new(),
@@ -337,19 +334,6 @@ impl Ledger {
         entry.turn_credit_into_repayment(repayment, &self.order);
 
         entry
-    }
-
-    /// The money that may still be there, although the balance has it as gone.
-    ///
-    /// A customer pays 100 and charges 30 back, which staff note in the shop as a manual refund.
-    /// Until an operator says that both are the same money, only 40 seem to be left. A further
-    /// refund of 70 moves 70 all the same, so nothing of it is waived.
-    fn possibly_counted_twice(&self) -> Decimal {
-        let refunds = self.refunds.iter();
-        let unknown = refunds.filter(|entry| entry.returned_via() == ReturnedVia::Unknown);
-        let moved: Decimal = unknown.map(RefundEntry::moved).sum();
-
-        moved.min(self.balance().reversed)
     }
 
     /// Whether an edit after the payment has removed this line from the order.
