@@ -238,7 +238,8 @@ pub fn issues(obstacles: &[Obstacle], ledger: &Ledger, sale: &Sale) -> Vec<Issue
             Obstacle::PossiblyPaidOut {
                 refund_id, amount, ..
             }
-            | Obstacle::NoJournalCovers { refund_id, amount } => {
+            | Obstacle::NoJournalCovers { refund_id, amount }
+            | Obstacle::PaidOutInWrongJournal { refund_id, amount } => {
                 stopped_payouts.push(format!("{refund_id} {}", amount.normalize()));
                 stopped_amount += *amount;
                 about_payouts.push((advice, choices(obstacle)));
@@ -320,6 +321,14 @@ fn advice(obstacle: &Obstacle, ledger: &Ledger, sale: &Sale) -> String {
             };
             let next_step = pay_out_by_hand(refund_id, *amount, ledger, sale);
             return format!("{cause} {next_step}");
+        }
+        Obstacle::PaidOutInWrongJournal { refund_id, amount } => {
+            let next_step = pay_out_by_hand(refund_id, *amount, ledger, sale);
+            return format!(
+                "It went back by bank, but the service has booked it in the payment's journal. \
+                 Cancel or reverse that booking, and stop there if the ERP has the right one. \
+                 {next_step}"
+            );
         }
     };
 

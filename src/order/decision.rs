@@ -299,10 +299,7 @@ pub fn on_amended(issues: &mut IssueList, erp: Capabilities) {
         }
 
         // No message says how a refund's money went back.
-        let is_of_payout = changes
-            .iter()
-            .any(|change| change.field == ChangedField::Payout);
-        if is_of_payout {
+        if changes.iter().any(is_of_payout) {
             return false;
         }
 
@@ -340,6 +337,11 @@ pub fn hold_not_applied(reason: &str) -> Issue {
     Issue::new(IssueCode::ChangeRejected)
         .value("the goods were to be stopped or released")
         .detail(reason)
+}
+
+/// Whether a change is one of the money that a refund has moved.
+pub(super) fn is_of_payout(change: &OrderChange) -> bool {
+    change.field == ChangedField::Payout
 }
 
 /// Whether a change is one of a quantity, a price or the total.

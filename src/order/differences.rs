@@ -177,6 +177,11 @@ fn explains(cause: &Issue, difference: IssueCode) -> bool {
             return difference == IssueCode::DeliveryDiffers;
         }
 
+        // Net paid differs until staff have corrected the payout by hand.
+        if difference == IssueCode::PaymentDiffers {
+            return changes.iter().any(decision::is_of_payout);
+        }
+
         // A rejected change of an address, for example, moves no quantity and no amount.
         if !changes.iter().any(decision::is_of_lines) {
             return false;
@@ -483,4 +488,29 @@ fn state_figures(difference: &Difference, ledger: &Ledger) -> Option<String> {
         _ => format!("Of '{name}' the customer gets {shop} by the shop and {erp} by the ERP."),
     };
     Some(sentence)
+}
+
+#[cfg(test)]
+mod tests {
+    use model::order::diff::{ChangedField, OrderChange};
+
+    use super::*;
+
+    #[test]
+    fn a_payout_that_is_left_to_staff_explains_only_net_paid() {
+        for (field, difference, expected) in [
+            (ChangedField::Payout, IssueCode::PaymentDiffers, true),
+            (ChangedField::Payout, IssueCode::NetSaleDiffers, false),
+            (ChangedField::Total, IssueCode::PaymentDiffers, false),
+        ] {
+            let change = OrderChange {
+                field,
+                line: "7".to_owned(),
+                old: "30.00 EUR".to_owned(),
+                new: "0.00 EUR".to_owned(),
+            };
+            let cause = Issue::new(IssueCode::ChangeRejected).changes(&[change]);
+            assert_eq!(explains(&cause, difference), expected, "{difference}");
+        }
+    }
 }

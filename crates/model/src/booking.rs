@@ -129,7 +129,7 @@ pub enum Obstacle {
         /// The numbers of the unassigned bookings that may be that money.
         bookings: Vec<String>,
     },
-    /// The refund has bypassed the gateway, and nobody has said yet how its money went back.
+    /// The refund may have bypassed the gateway, and nobody has said yet how its money went back.
     ReturnUnknown {
         /// Our id of the refund.
         refund_id: String,
@@ -141,6 +141,14 @@ pub enum Obstacle {
         /// Our id of the refund.
         refund_id: String,
         /// The amount that is not paid out.
+        amount: Decimal,
+    },
+    /// The service has paid a refund out of the payment's journal, and somebody has since said that
+    /// its money went back by bank.
+    PaidOutInWrongJournal {
+        /// Our id of the refund.
+        refund_id: String,
+        /// The amount of the service's payout.
         amount: Decimal,
     },
 }

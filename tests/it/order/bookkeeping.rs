@@ -537,6 +537,16 @@ on_either_database! {
         assert_eq!(world.count("issues"), 0);
         assert_eq!(order.check(&sale), "agrees");
         assert!(order.messages(BOOKKEEPING).is_empty());
+
+        // An earlier answer has made the service pay it out.
+        let mut paid_out = sale.clone();
+        money(&mut paid_out).bookings.push(booking(MoneyOrigin::Payout { refund_id }, -10));
+        assert_eq!(order.check(&paid_out), "differs payout_stopped");
+        order.assert_issue_says(&["Cancel or reverse that booking", "'S00001 refund 7'"]);
+
+        let mut corrected = sale;
+        money(&mut corrected).bookings.push(by_staff(-10));
+        assert_eq!(order.check(&corrected), "agrees");
     }
 
     async fn staff_who_have_replaced_our_payment_are_asked_for_its_payout(world: World) {

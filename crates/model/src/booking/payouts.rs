@@ -72,6 +72,7 @@ pub(super) fn missing(
         unpaid -= covered;
 
         missing.extend(question_about(refund, unpaid, refund_ids).map(Err));
+        missing.extend(payout_in_wrong_journal(refund, ledger, money).map(Err));
 
         let our_id = id_if_ours(refund, money, refund_ids);
         for journal in &mut journals {
@@ -121,6 +122,48 @@ fn question_about(
         refund_id: id_if_listed(refund, refund_ids)?.clone(),
         amount: unpaid,
     })
+}
+
+/// The obstacle of a refund that the service has paid out, although its money went back by bank.
+///
+/// An operator answers "dashboard" for a refund of 30, and corrects that after the payout. Net paid
+/// still agrees, but the card journal has 30 too little. If the answer is corrected to "not
+/// returned", net paid differs, and the comparison reports that.
+fn payout_in_wrong_journal(
+    refund: &RefundEntry,
+    ledger: &Ledger,
+    money: &SaleMoney,
+) -> Option<Obstacle> {
+    if refund.returned_via() != ReturnedVia::Bank {
+        return None;
+    }
+
+    let our_payouts = money
+        .posted()
+        .filter(|booking| !booking.is_by_staff() && booking.is_payout_of(refund));
+    let amount = -our_payouts.map(|payout| payout.amount).sum::<Decimal>();
+
+    // Staff can also take a payout back with an incoming payment of its amount.
+    let is_taken_back = received_beyond_paid(ledger, money) >= amount;
+    if amount.is_zero() || is_taken_back {
+        return None;
+    }
+
+    Some(Obstacle::PaidOutInWrongJournal {
+        refund_id: refund.id.clone()?,
+        amount,
+    })
+}
+
+/// By how much the sale's incoming bookings exceed the order's payments. Below zero if they fall
+/// short of them.
+fn received_beyond_paid(ledger: &Ledger, money: &SaleMoney) -> Decimal {
+    let incoming = money
+        .posted()
+        .filter(|booking| booking.amount > Decimal::ZERO && !is_rounding(booking, ledger));
+    let received: Decimal = incoming.map(|booking| booking.amount).sum();
+
+    received - ledger.paid() - ledger.paid_ahead()
 }
 
 /// The sale's money without the bookings that staff have made for the order's reversals.
@@ -247,8 +290,7 @@ fn paid_out_without_refund(ledger: &Ledger, money: &SaleMoney) -> Decimal {
         .filter(|booking| !is_rounding(booking, ledger))
         .partition(|booking| booking.amount > Decimal::ZERO);
 
-    let received: Decimal = incoming.iter().map(|booking| booking.amount).sum();
-    let mut surplus = received - ledger.paid() - ledger.paid_ahead();
+    let mut surplus = received_beyond_paid(ledger, money);
     let mut entered_by_staff: Vec<Decimal> = incoming
         .iter()
         .filter(|booking| booking.is_by_staff())

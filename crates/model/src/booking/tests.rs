@@ -100,6 +100,7 @@ fn describe(obstacle: &Obstacle) -> String {
         } => format!("{amount} may be {}", bookings.join(" or ")),
         Obstacle::ReturnUnknown { amount, .. } => format!("ask about {amount}"),
         Obstacle::NoJournalCovers { amount, .. } => format!("{amount} uncovered"),
+        Obstacle::PaidOutInWrongJournal { amount, .. } => format!("take {amount} back"),
         Obstacle::Unproven {
             kind,
             flaw: Flaw::Total { expected, found },
@@ -308,11 +309,27 @@ fn only_what_the_provider_has_returned_is_paid_out() {
 }
 
 #[test]
+fn our_payout_of_a_refund_that_went_by_bank_must_be_taken_back() {
+    const CORRECTED: &str = "pay 100, refund 30, via 30 dashboard, via 30 bank";
+    #[rustfmt::skip]
+    check(only_payouts, &[
+        (CORRECTED, "payment 100, payout 30", "take 30 back"),
+        (CORRECTED, "payment 100, payout 30, staff -30 in=bank", "take 30 back"),
+        (CORRECTED, "payment 100, payout 30 cancelled", ""),
+        (CORRECTED, "payment 100, payout 30, staff 30, staff -30 in=bank", ""),
+        (CORRECTED, "payment 100, staff -30 in=bank", ""),
+    ]);
+}
+
+#[test]
 fn a_reversal_is_neither_booked_nor_taken_for_a_payout() {
     const BOTH: &str = "pay 100, refund 30, reverse 70";
     #[rustfmt::skip]
     check(only_payouts, &[
         ("pay 100, reverse 100", "payment 100", ""),
+        ("pay 100, reverse 100, refund 30", "payment 100", "30 from card to anna"),
+        ("pay 100, reverse 100, refund 30", "payment 100, staff -100", "30 from card to anna"),
+        ("pay 100, reverse 100, refund 30, via 30 unknown", "payment 100", "ask about 30"),
         (BOTH, "payment 100", "30 from card to anna"),
         (BOTH, "payment 100, staff -70", "30 from card to anna"),
         (BOTH, "payment 100, unassigned -70", "30 from card to anna"),
