@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use connector::erp::bookkeeping::Bookkeeping;
 pub use connector::erp::*;
 pub use connector::http::{self, require_root_certificates, retry_after};
 use connector::shop::ShopConnector;
@@ -40,6 +41,15 @@ pub fn capabilities(db: &mut Db, tenant_id: &TenantId) -> Result<Capabilities, D
 
     let capabilities = driver(&erp.kind).map(|driver| driver.capabilities(&erp.options));
     Ok(capabilities.unwrap_or_default())
+}
+
+/// What the service books in a tenant's ERP. Nothing, if there is no ERP yet.
+pub fn bookkeeping_of(db: &mut Db, tenant_id: &TenantId) -> Result<Bookkeeping, DbError> {
+    let Some(erp) = connection::find(db, tenant_id, Destination::Erp)? else {
+        return Ok(Bookkeeping::default());
+    };
+
+    Ok(Bookkeeping::read(&erp.options))
 }
 
 /// Whether a tenant's ERP gets the order's current ledger with each attempt.

@@ -110,7 +110,7 @@ pub fn manual_refund(refund: &RefundEntry) -> Option<(String, &'static str)> {
 
     let sentence = match refund.returned_via() {
         ReturnedVia::Gateway => return None,
-        ReturnedVia::Dashboard => "It went back through the provider's dashboard",
+        ReturnedVia::Dashboard => "The payment provider has returned it",
         ReturnedVia::Bank => "It went back by bank or in cash",
         ReturnedVia::NotAtAll => "No money has gone back for it",
         ReturnedVia::Unknown => "The shop does not say that the gateway has returned it",

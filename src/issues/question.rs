@@ -33,7 +33,7 @@ impl Answer {
     #[must_use]
     pub fn label(self) -> &'static str {
         match self {
-            Answer::Dashboard => "Returned in the provider's dashboard",
+            Answer::Dashboard => "Returned by the payment provider",
             Answer::Bank => "Returned by bank or in cash",
             Answer::NotReturned => "Not returned",
             Answer::NeverReturned => "It will not be returned",

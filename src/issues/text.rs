@@ -307,8 +307,8 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
              the money stays with you, end the hold in the shop.",
         ),
         C::RefundMayBeReversal => (
-            "A payment was reversed, and the shop also has the refund {value}{amount}, which did \
-             not go through the gateway.",
+            "A payment was reversed, and the shop also has the refund {value}{amount}, which is \
+             not known to have gone through the gateway.",
             "Does that refund only record the reversal, or has the customer got both?",
         ),
         C::RefundNotReturned => (
@@ -317,9 +317,10 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
              second refund in the shop: it would be credited too.",
         ),
         C::RefundReturnUnknown => (
-            "The shop has made the refund {value}{amount} without calling the payment gateway, so \
+            "The shop does not say that the gateway has returned the refund {value}{amount}, so \
              its payout is not booked.",
-            "How did the customer get that money?",
+            "A shop without an API key never says so, and needs one to spare you this question. \
+             How did the customer get that money?",
         ),
         C::GoodsStopped => ("The order may not ship: {value}.", STILL_WANTED),
         C::RefundedGoodsUnclear => (

@@ -290,7 +290,7 @@ pub struct ShopRefund {
     pub refunded_at: Option<Timestamp>,
     /// Known only from [`ShopApi::refunds`].
     pub lines: Vec<ShopRefundLine>,
-    /// How the money went back. `None` if the shop has called the gateway.
+    /// How the money went back. `None` only if the shop says that it has called the gateway.
     pub returned_via: Option<ReturnedVia>,
 }
 

@@ -21,7 +21,7 @@ crate::token_enum! {
         Bank = "bank",
         /// It has not gone back, and is still owed to the customer.
         NotAtAll = "none",
-        /// The shop has not called the gateway, and nobody has said what happened instead.
+        /// The shop is not known to have called the gateway, and nobody has said what happened.
         Unknown = "unknown",
     }
 }

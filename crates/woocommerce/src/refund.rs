@@ -60,11 +60,11 @@ pub(super) fn parse(refund: &Json, currency: Currency, settings: &Settings) -> O
 
 /// How the money of a refund went back, or `None` if WooCommerce has called the gateway.
 ///
-/// Only the API says whether it has. A refund that is known only from its order is taken for one
-/// through the gateway, because the command that records it must keep its fingerprint.
+/// Only the API says whether it has. A refund that is known only from its order may be a manual
+/// one, and so counts as that.
 fn returned_via(refund: &Json, settings: &Settings) -> Option<ReturnedVia> {
-    let has_called_gateway = refund.get("refunded_payment")?.as_bool()?;
-    if has_called_gateway {
+    let has_called_gateway = refund.get("refunded_payment").and_then(Json::as_bool);
+    if has_called_gateway == Some(true) {
         return None;
     }
 
@@ -79,17 +79,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_manual_refund_is_unknown_unless_a_setting_answers() {
+    fn a_refund_is_unknown_unless_the_gateway_was_called_or_a_setting_answers() {
         const ALWAYS: &str = r#"{"manualRefunds":"dashboard"}"#;
         const CALLED: &str = r#"{"refunded_payment":true}"#;
         const MANUAL: &str = r#"{"refunded_payment":false}"#;
+        const IN_WEBHOOK: &str = r#"{"id":9,"reason":"","total":"-5.00"}"#;
 
         for (refund, settings, expected) in [
             (CALLED, "{}", None),
             (CALLED, ALWAYS, None),
             (MANUAL, "{}", Some(ReturnedVia::Unknown)),
             (MANUAL, ALWAYS, Some(ReturnedVia::Dashboard)),
-            ("{}", "{}", None),
+            (IN_WEBHOOK, "{}", Some(ReturnedVia::Unknown)),
+            (IN_WEBHOOK, ALWAYS, Some(ReturnedVia::Dashboard)),
         ] {
             let json = model::json::parse(refund.as_bytes()).unwrap();
             let read = returned_via(&json, &Settings::parse(settings).unwrap());

@@ -42,7 +42,7 @@ pub(super) struct Settings {
     skus: BTreeMap<String, Target>,
 }
 
-/// How the money of a refund goes back if WooCommerce has not called the gateway.
+/// How the money of a refund goes back unless WooCommerce says that it has called the gateway.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) enum ManualRefunds {

@@ -16,6 +16,7 @@ use connector::shop::{ShopRefund, Snapshot, Stage};
 use model::ledger::{Ledger, OrderState};
 
 use crate::connectors::Capabilities;
+use crate::connectors::bookkeeping::Bookkeeping;
 use crate::db::Timestamp;
 use crate::id::OrderId;
 use crate::issues::{Issue, IssueCode, IssueState};
@@ -41,6 +42,8 @@ pub struct InboxFacts {
     pub shop: ShopFacts,
     /// What the tenant's ERP can do.
     pub erp: Capabilities,
+    /// What the service books in that ERP.
+    pub bookkeeping: Bookkeeping,
     /// The event that is being processed.
     pub event: EventFacts,
     /// The snapshot that was applied before; the same as `current` if the event brought none.

@@ -213,12 +213,13 @@ impl EventJob<'_> {
         let loaded = self.inbox.read(self.shop, move |db, shop| {
             let restored_at = connection::restored_within(db, &shop.tenant_id, ttl)?;
             let erp = connectors::capabilities(db, &shop.tenant_id)?;
+            let bookkeeping = connectors::bookkeeping_of(db, &shop.tenant_id)?;
             let is_notified = is_notified(db, shop)?;
             let stored = snapshots::find(db, &key_copy)?;
             let latest = events::latest(db, &key_copy)?;
-            Ok((stored, latest, restored_at, erp, is_notified))
+            Ok((stored, latest, restored_at, erp, bookkeeping, is_notified))
         });
-        let (stored, latest, restored_at, erp, is_notified) =
+        let (stored, latest, restored_at, erp, bookkeeping, is_notified) =
             loaded.await.map_err(|error| unavailable(&error))?;
 
         let event = self.event;
@@ -256,6 +257,7 @@ impl EventJob<'_> {
             },
             queued: latest.and_then(|latest| self.queued_snapshot(&latest, &current)),
             erp,
+            bookkeeping,
             previous,
             current,
             received_at: row.received_at,

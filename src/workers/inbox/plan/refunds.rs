@@ -4,6 +4,7 @@
 //! from the shop's API. A refund is *recorded* once our ledger has it.
 
 use connector::shop::{ShopRefund, Stage};
+use model::refund::ReturnedVia;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 
@@ -374,15 +375,24 @@ impl<'a> InboxPlanner<'a> {
             return;
         }
 
-        // A refund through the gateway lacks this field, so that it keeps its fingerprint.
         let mut body = self.refund_body(ours, refund);
-        if let Some(via) = refund.returned_via {
+        if let Some(via) = self.returned_via(refund) {
             body["returnedVia"] = json!(via.as_str());
         }
 
         if let Some(rejection) = self.submit(InboxCommand::Refund(refund.id.clone()), &body) {
             self.raise(not_sent.detail(&rejection.detail));
         }
+    }
+
+    /// The `returnedVia` of a new refund. Without it, the command has the body of version 0.3.
+    ///
+    /// A refund through the gateway needs none. A shop without an API never says how the money went
+    /// back, which is worth recording only if it stops a payout. Payouts that are switched on later
+    /// do not cover this refund.
+    fn returned_via(&self, refund: &ShopRefund) -> Option<ReturnedVia> {
+        let is_relevant = self.facts.shop.has_api || self.facts.bookkeeping.pay_out_refunds;
+        refund.returned_via.filter(|_| is_relevant)
     }
 
     /// Whether a refund is older than the key retention. Version 0.1 forgot after that time that an

@@ -677,6 +677,25 @@ fn only_a_new_refund_is_sent_with_its_tax() {
     assert_eq!(sent_taxes(&recorded), None);
 }
 
+#[test]
+fn a_shop_without_an_api_proves_no_payout() {
+    for (pays_out, expected) in [(true, json!("unknown")), (false, Value::Null)] {
+        let facts = in_sync().refund("9", 5).with(|facts| {
+            let listed = facts.current.refunds.as_mut().unwrap();
+            listed[0].returned_via = Some(model::refund::ReturnedVia::Unknown);
+            facts.bookkeeping.pay_out_refunds = pays_out;
+        });
+
+        let sent = plan(&facts).iter().find_map(|action| match action {
+            InboxAction::Submit(InboxCommand::Refund(_), body) => {
+                Some(serde_json::from_str::<Value>(body).unwrap()["returnedVia"].clone())
+            }
+            _ => None,
+        });
+        assert_eq!(sent, Some(expected), "{pays_out}");
+    }
+}
+
 /// A retry after an upgrade must have the same fingerprint as the first attempt.
 #[test]
 fn command_bodies_are_frozen() {
