@@ -346,6 +346,42 @@ on_either_database! {
         }
     }
 
+    async fn a_refund_whose_response_is_lost_is_looked_up_in_the_report(world: World) {
+        let (receiver, shop) = start(&world, REPORTS_SALES);
+        let relay = ManualRelay::new(&world, &[]);
+
+        for (number, refunds, status, posts) in [
+            ("1", json!([{"reference": "re_1", "amount": 5}]), "succeeded", 1),
+            ("2", json!([{"reference": "re_other", "amount": 5}]), "succeeded", 2),
+            // Staff may have booked this very refund by hand.
+            ("3", json!([{"amount": 5}]), "unresolved", 1),
+            ("4", Value::Null, "unresolved", 1),
+        ] {
+            let order_id = sell(&world, &shop, number).await;
+            let payment = json!({"orderId": order_id, "amount": 20, "currency": "EUR", "method": "card"});
+            shop.post("/v1/payments", number, &payment).await.expect(201);
+            relay.drain(&world).await;
+
+            report(&receiver, number, &json!({"status": "confirmed", "refunds": refunds}));
+            receiver.script("POST", &[Action::Cut]);
+            let posts_before = receiver.requests("POST");
+
+            let refund = json!({"orderId": order_id, "amount": 5, "currency": "EUR",
+                "externalRefundId": format!("re_{number}")});
+            let refunded = shop.post("/v1/refunds", number, &refund).await.expect(201).json();
+            relay.step().await;
+            make_due(&world);
+            relay.step().await;
+            assert_eq!(receiver.requests("POST") - posts_before, 1, "{number}: resent within the settle window");
+            end_settle_window(&world);
+            relay.drain(&world).await;
+
+            let path = refunded["links"]["operation"].as_str().expect("a path");
+            assert_eq!(shop.get(path).await.expect(200).json()["status"], status, "{number}");
+            assert_eq!(receiver.requests("POST") - posts_before, posts, "{number}");
+        }
+    }
+
     async fn a_receiver_that_hangs_holds_up_no_other_tenant(world: World, settings = RUNNING) {
         let frozen = FakeErp::start();
         frozen.script_lookups(&[Step::Hang]);
