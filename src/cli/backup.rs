@@ -64,8 +64,10 @@ fn print_next_steps(pending: usize) -> Result<(), CliError> {
          Next steps:\n\
          - Run 'order-service key list': keys revoked since the backup are valid again.\n\
          - If an ERP or mail server has moved since the backup, run 'erp set' or 'mail set' before you start the service.\n\
-         - Have the shops resend what they sold since the backup.\n\
+         - Stop the warehouse, and note which sales the ERP has held, cancelled, edited or credited since the backup.\n\
+         - Have the shops resend all their commands since the backup, in order.\n\
          - Run 'order-service erp reconcile' to compare the orders of this database with the ERP.\n\
+         - Let the warehouse resume once the orders here have every change that you have noted.\n\
          - Look in the ERP for sales since the backup that no shop has resent. Only for Tryton does 'erp reconcile' list them."
     )?;
     Ok(())

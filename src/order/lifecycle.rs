@@ -18,7 +18,8 @@ use crate::idempotency::operation;
 use crate::idempotency::tx::Tx;
 use crate::issues::{self, Issue, IssueCode, of_erp};
 use crate::outbox::{
-    Cause, Kind, State, cause, enqueue_notice, enqueue_shop_notification, make_next_due,
+    Cause, Kind, State, cause, enqueue_notice, enqueue_own_notice, enqueue_shop_notification,
+    make_next_due,
 };
 use crate::store::connection::outcome::Outcome;
 use crate::store::connection::{self, Destination, NO_ERP};
@@ -528,7 +529,7 @@ impl Sender<'_> {
             now: db.now()?,
             has_erp: true,
         };
-        if !enqueue_notice(db, cause, order, notice, ledger)? {
+        if !enqueue_own_notice(db, cause, order, notice, ledger)? {
             return Ok(None);
         }
 

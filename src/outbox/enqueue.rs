@@ -19,7 +19,8 @@ use crate::idempotency::{RequestContext, Retention, operation};
 use crate::json::{self, Json};
 use crate::on_db;
 use crate::store::connection::Destination;
-use crate::store::order::{FIRST_VERSION, OrderRow, reference, sequence};
+use crate::store::order::sequence::{self, Rank};
+use crate::store::order::{FIRST_VERSION, OrderRow, reference};
 use crate::telemetry::trace::traceparent;
 
 /// The command that causes a message.
@@ -65,6 +66,36 @@ pub fn enqueue_notice(
     notice: Notice<'_>,
     ledger: &Ledger,
 ) -> Result<bool, DbError> {
+    // A payment ends the wait for money, and says nothing about any other reason to stop goods.
+    let rank = if notice.message_type() == MessageType::PaymentReceived {
+        Rank::Continuation
+    } else {
+        Rank::Change
+    };
+
+    append_notice(db, cause, order, notice, ledger, rank)
+}
+
+/// Like [`enqueue_notice`], for a message that the service sends on its own. Nobody has changed the
+/// order, so the message replaces no change that a restore has lost.
+pub fn enqueue_own_notice(
+    db: &mut Db,
+    cause: Cause<'_>,
+    order: &OrderRow,
+    notice: Notice<'_>,
+    ledger: &Ledger,
+) -> Result<bool, DbError> {
+    append_notice(db, cause, order, notice, ledger, Rank::Continuation)
+}
+
+fn append_notice(
+    db: &mut Db,
+    cause: Cause<'_>,
+    order: &OrderRow,
+    notice: Notice<'_>,
+    ledger: &Ledger,
+    rank: Rank,
+) -> Result<bool, DbError> {
     // A reopening is queued only for a sale that may exist.
     let is_wanted =
         matches!(notice, Notice::OrderReopened { .. }) || goes_to_erp(db, cause, order)?;
@@ -83,7 +114,7 @@ pub fn enqueue_notice(
     if notice.has_desired_state() {
         fields.push((
             desired::FIELD,
-            next_desired_state(db, cause, order, ledger)?,
+            next_desired_state(db, cause, order, ledger, rank)?,
         ));
     }
 
@@ -98,8 +129,9 @@ fn next_desired_state(
     cause: Cause<'_>,
     order: &OrderRow,
     ledger: &Ledger,
+    rank: Rank,
 ) -> Result<Json, DbError> {
-    let sequence = sequence::next(db, cause.tenant_id, order, cause.now)?;
+    let sequence = sequence::next(db, cause.tenant_id, order, rank, cause.now)?;
     Ok(DesiredState::of(ledger).to_json(sequence))
 }
 
@@ -230,7 +262,7 @@ pub fn enqueue_order_again(
         return Ok(false);
     }
 
-    let state = next_desired_state(db, cause, row, ledger)?;
+    let state = next_desired_state(db, cause, row, ledger, Rank::Continuation)?;
     append_export(
         db,
         cause,
@@ -527,8 +559,8 @@ pub fn backlog(db: &mut Db) -> Result<Vec<Backlog>, DbError> {
 /// Enqueues a copy of a delivered export for another operation. The copy starts with an unknown
 /// outcome, so it is looked up before it is sent. The order's row must be locked.
 ///
-/// The copy has the desired state of `ledger`, because the order may have been held or refunded
-/// since its first export.
+/// The copy has the order and the desired state of `ledger`, because the order may have been
+/// amended, held or refunded since its first export.
 pub fn repeat(
     db: &mut Db,
     cause: Cause<'_>,
@@ -550,10 +582,11 @@ pub fn repeat(
     let Ok(original) = json::parse(payload.as_bytes()) else {
         return Err(DbError::Bug(format!("message {message_id} cannot be read")));
     };
-    let mut fields = original.fields_except(desired::FIELD);
+    let export = connectors::message::updated_export(original, ledger.order());
+    let mut fields = export.fields_except(desired::FIELD);
     fields.push((
         desired::FIELD.into(),
-        next_desired_state(db, cause, order, ledger)?,
+        next_desired_state(db, cause, order, ledger, Rank::Continuation)?,
     ));
 
     let row = NewMessage {

@@ -10,9 +10,9 @@ pub(crate) mod ordering;
 
 pub use enqueue::{
     Backlog, Cause, backlog, cause, count_pending, delete_expired, enqueue_mail, enqueue_notice,
-    enqueue_order, enqueue_order_again, enqueue_shop_notification, has_open_export, move_all,
-    oldest_pending, open_export, payload, repeat, waiting, withdraw_export, withdraw_refunds,
-    withdraw_rest,
+    enqueue_order, enqueue_order_again, enqueue_own_notice, enqueue_shop_notification,
+    has_open_export, move_all, oldest_pending, open_export, payload, repeat, waiting,
+    withdraw_export, withdraw_refunds, withdraw_rest,
 };
 pub(crate) use message::PENDING;
 pub use message::{Kind, Leased, Queue, State};

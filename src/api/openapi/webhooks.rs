@@ -220,7 +220,7 @@ fn desired_state(schemas: &mut Schemas) -> Ref {
     );
 
     let sequence = integer(
-        "Rises for each order, also across a restore of the service's database. It is below 2^53, and needs 64 bits.",
+        "Rises for each order. After a restore of the service's database, only a new change outranks a lost one. It is below 2^53, and needs 64 bits.",
     )
     .format(Some(SchemaFormat::KnownFormat(KnownFormat::Int64)));
     let cancelled = boolean(

@@ -1,6 +1,6 @@
 //! Exports an order again after the ERP has lost it.
 //!
-//! The original payload is enqueued as a new message with an unknown outcome, so the relay looks
+//! The order as it is now is enqueued as a new message with an unknown outcome, so the relay looks
 //! the order up before it sends. The original operation stays final: the message belongs to a new
 //! operation, which reports its result.
 
@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use diesel::prelude::*;
 
-use crate::connectors::MessageType;
 use crate::db::schema::{orders, outbox};
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
@@ -31,8 +30,7 @@ pub enum ExportState {
     Unresolved,
     /// Delivered as the message with this id, which can be repeated.
     Delivered(String),
-    /// No export can be repeated: it expired with its idempotency key, was never delivered, or
-    /// the order was amended since.
+    /// No export can be repeated: it expired with its idempotency key, or was never delivered.
     NotRepeatable,
 }
 
@@ -47,28 +45,25 @@ pub fn export_states(
     let its_order = orders::tenant_id
         .eq(outbox::tenant_id)
         .and(orders::order_id.eq(outbox::order_id));
-    let exports: Vec<(OrderId, String, Kind, State)> = on_db!(db, conn => outbox::table
+    let exports: Vec<(OrderId, String, State)> = on_db!(db, conn => outbox::table
         .inner_join(orders::table.on(its_order))
         .filter(orders::erased_at.is_null())
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq_any(order_ids))
-        .filter(outbox::kind.eq_any([Kind::exports(), vec![Kind::Erp(MessageType::OrderAmended)]].concat()))
+        .filter(outbox::kind.eq_any(Kind::exports()))
         // Message ids are time-ordered.
         .order(outbox::message_id)
-        .select((outbox::order_id, outbox::message_id, outbox::kind, outbox::state))
+        .select((outbox::order_id, outbox::message_id, outbox::state))
         .load(conn))?;
-    let export_states = exports
-        .into_iter()
-        .map(|(order_id, message_id, kind, state)| {
-            let export_state = match state {
-                _ if !kind.is_export() => ExportState::NotRepeatable,
-                State::Waiting | State::Leased => ExportState::Pending,
-                State::DeadLetter => ExportState::Unresolved,
-                State::Delivered => ExportState::Delivered(message_id),
-                State::Rejected | State::Abandoned | State::Withdrawn => ExportState::NotRepeatable,
-            };
-            (order_id, export_state)
-        });
+    let export_states = exports.into_iter().map(|(order_id, message_id, state)| {
+        let export_state = match state {
+            State::Waiting | State::Leased => ExportState::Pending,
+            State::DeadLetter => ExportState::Unresolved,
+            State::Delivered => ExportState::Delivered(message_id),
+            State::Rejected | State::Abandoned | State::Withdrawn => ExportState::NotRepeatable,
+        };
+        (order_id, export_state)
+    });
     // The last message of an order wins: earlier ones were withdrawn, rejected or repeated.
     Ok(export_states.collect())
 }

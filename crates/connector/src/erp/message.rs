@@ -27,7 +27,7 @@ pub fn export(order: &Order) -> Fields {
     vec![("order", order.to_json())]
 }
 
-/// A stored export with the order as it is now, for the lookup of `erp reconcile`.
+/// A stored export with the order as it is now, for `erp reconcile`.
 #[must_use]
 pub fn updated_export(export: Json, order: &Order) -> Json {
     let mut fields = export.fields_except("order");

@@ -157,6 +157,13 @@ impl<'a> Trade<'a> {
         self.post(&path, &decision).await.expect(200);
     }
 
+    /// Runs what `order-service restored` runs.
+    fn mark_restored(&self) {
+        let mut db = self.db();
+        let now = db.now().expect("the database works");
+        mark_outcomes_unknown(&mut db, TENANT, now).expect("the database works");
+    }
+
     /// The status of a command's operation, or its error.
     async fn result_of(&self, command: &Response) -> String {
         let operation = operation(&self.shop, &text(&command.json()["operationId"])).await;
@@ -509,6 +516,7 @@ on_either_database! {
     async fn an_order_that_the_erp_has_lost_is_exported_with_its_current_state(world: World) {
         let trade = Trade::exported(&world, Some(EVERYTHING), &mugs(2)).await;
         trade.connect(&json!({"accepts": EVERYTHING, "unknownOutcome": "resend"}));
+        trade.put(&mugs(4)).await.expect(200);
         trade.refund_one_mug().await.expect(201);
         trade.ask("hold").await.expect(200);
         trade.deliver().await;
@@ -518,7 +526,9 @@ on_either_database! {
         let is_queued = reexport(&mut trade.db(), TENANT, &trade.order_id.clone().into(), request);
         assert!(is_queued.expect("the database works"));
 
-        assert_eq!(trade.newest_state().await, "order.created: 1 wait");
+        assert_eq!(trade.newest_state().await, "order.created: 3 wait");
+        let export = trade.messages().pop().expect("the order was exported");
+        assert_eq!(export["order"]["items"][0]["qty"], "4");
     }
 
     async fn an_order_that_a_shop_resends_after_a_restore_reaches_a_receiver_that_has_it(world: World) {
@@ -526,13 +536,62 @@ on_either_database! {
 
         // The restored database has never heard of the order, and the shop has changed it meanwhile.
         world.database().execute("UPDATE orders SET external_order_id = 'lost', reference = 'web/lost'");
-        let mut db = trade.db();
-        let now = db.now().expect("the database works");
-        mark_outcomes_unknown(&mut db, TENANT, now).expect("the database works");
+        trade.mark_restored();
         trade.post("/v1/orders", &mugs(3)).await.expect(201);
 
         assert_eq!(trade.newest_state().await, "order.released: 3 ship");
         assert_eq!(trade.erp.orders(), ["web/1001"]);
+    }
+
+    async fn an_order_that_is_resent_and_paid_after_a_restore_stays_cancelled_in_the_erp(world: World) {
+        let mut trade = Trade::exported(&world, Some(EVERYTHING), &mugs_to_prepay(2)).await;
+        trade.ask("cancel").await.expect(200);
+        trade.deliver().await;
+
+        // The backup lacks the order, and the shop resends it without its cancellation.
+        world.database().execute("UPDATE orders SET external_order_id = 'lost', reference = 'web/lost'");
+        trade.mark_restored();
+        let resent = trade.post("/v1/orders", &mugs_to_prepay(2)).await.expect(201);
+        trade.order_id = text(&resent.json()["orderId"]);
+        trade.deliver().await;
+        trade.pay(20).await;
+
+        assert_eq!(trade.newest_state().await, "order.cancelled: 2 cancelled");
+        assert_eq!(trade.types(), ["order.cancelled", "order.held", "payment.received"]);
+    }
+
+    async fn a_resent_export_does_not_end_a_hold_that_a_restore_has_lost(world: World) {
+        let mut trade = Trade::exported(&world, Some(EVERYTHING), &mugs(2)).await;
+        trade.connect(&json!({"accepts": EVERYTHING, "unknownOutcome": "resend"}));
+        trade.ask("hold").await.expect(200);
+        trade.deliver().await;
+
+        world.database().execute("UPDATE orders SET external_order_id = 'lost', reference = 'web/lost'");
+        trade.mark_restored();
+        let resent = trade.post("/v1/orders", &mugs(2)).await.expect(201);
+        trade.order_id = text(&resent.json()["orderId"]);
+
+        assert_eq!(trade.newest_state().await, "order.held: 2 wait");
+        assert_eq!(trade.types()[..2], ["order.held", "order.created"]);
+
+        // Once the shop has resent the hold too, it can end it.
+        trade.ask("hold").await.expect(200);
+        trade.ask("release").await.expect(200);
+        assert_eq!(trade.newest_state().await, "order.released: 2 ship");
+    }
+
+    async fn a_payment_does_not_undo_an_edit_that_a_restore_has_lost(world: World) {
+        let trade = Trade::exported(&world, Some(EVERYTHING), &mugs_to_prepay(2)).await;
+        trade.put(&mugs_to_prepay(1)).await.expect(200);
+        trade.deliver().await;
+
+        // The backup has the order, but not the sequence of its edit.
+        world.database().execute("UPDATE orders SET last_state_number = 0");
+        trade.mark_restored();
+        trade.pay(10).await;
+
+        assert_eq!(trade.newest_state().await, "order.amended: 1 wait");
+        assert_eq!(trade.messages()[2]["desired"]["mayShip"], true);
     }
 
     async fn a_withdrawn_refund_stays_readable_and_keeps_its_id(world: World) {
