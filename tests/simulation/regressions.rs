@@ -77,6 +77,17 @@ fn a_lost_parcel_that_staff_enter_again_under_another_number_counts_once() {
 }
 
 #[test]
+fn further_goods_under_the_number_of_a_lost_parcel_are_reported_if_they_are_lost_too() {
+    let events = [
+        Event::ShipPiece(0),
+        Event::RestoreBackup(2),
+        ShipAll,
+        Event::RestoreBackup(2),
+    ];
+    assert_properties_hold(BY_CARD, &events.map(Step::plain));
+}
+
+#[test]
 fn a_raised_order_that_is_paid_cancelled_reopened_and_raised_again_is_underpaid() {
     let setup = Setup {
         invoice: Some(InvoiceWhen::Shipped),

@@ -258,6 +258,10 @@ impl Planner<'_> {
     ///
     /// A later date alone does not show that: staff enter a lost parcel again by validating its
     /// delivery order once more. Nor does another tracking number alone, which staff can correct.
+    ///
+    /// Further goods do show it, unless a date says that the parcel has not left later. A parcel
+    /// that is recorded with one mug now has three. If the other two were not recorded, a second
+    /// restore could lose them unnoticed, and the ERP would ship them again.
     fn is_other_parcel(&self, shipment: &SaleShipment, recorded: &Shipment) -> bool {
         // Such an ERP shares its shipments with a client, which may describe them differently.
         let has_all_movements = self.sale.returns.is_some();
@@ -281,13 +285,13 @@ impl Planner<'_> {
                 .filter(|item| item.line_id == *line_id);
             let recorded_qty: Decimal = items.map(|item| item.qty).sum();
             let qty = sold.shipped_in(&shipment.id, ordered);
-            let is_unrecorded =
-                sold.shipped_in_all(ordered) > self.ledger.goods_of(ordered).shipped;
 
-            has_more_goods |= qty > recorded_qty && is_unrecorded;
+            has_more_goods |= qty > recorded_qty && self.has_unrecorded_pieces(ordered, sold);
             lacks_goods |= qty < recorded_qty;
         }
-        if has_more_goods && lacks_goods {
+
+        let has_dates = recorded.shipped_at.is_some() && shipment.shipped_at.is_some();
+        if has_more_goods && (lacks_goods || !has_dates) {
             return true;
         }
 
@@ -300,6 +304,18 @@ impl Planner<'_> {
         });
 
         has_left_later && (has_more_goods || lacks_goods || has_other_label)
+    }
+
+    /// Whether the parcels whose numbers are recorded have more ordered pieces of a line than the
+    /// ledger has. A parcel with a new number does not count, because it is recorded on its own.
+    fn has_unrecorded_pieces(&self, ordered: &OrderLine, sold: &SaleLine) -> bool {
+        let shipments = self.sale.shipments.iter().flatten();
+        let under_recorded_numbers: Decimal = shipments
+            .filter(|shipment| self.recorded(shipment).is_some())
+            .map(|shipment| sold.shipped_in(&shipment.id, ordered))
+            .sum();
+
+        under_recorded_numbers.min(ordered.qty) > self.ledger.goods_of(ordered).shipped
     }
 
     /// The ordered quantities in a parcel, each up to what is unshipped. A line without an id cannot
