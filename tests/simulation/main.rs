@@ -91,8 +91,9 @@ fn failures(seeds: Range<u64>, bug: Option<Bug>) -> impl Iterator<Item = Failure
 /// Prints one shrunk sequence for each kind of failure. Two failures are of one kind if they have
 /// the same violation, and their shrunk sequences have the same kinds of events.
 fn print_examples(failures: &[Failure]) {
-    /// Shrinking takes a hundred plays, so further failures with the same violation are only counted.
+    /// Shrinking takes a hundred plays, so further failures with the same violation are only listed.
     const MAX_SHRUNK: usize = 12;
+    const MAX_LISTED: usize = 100;
 
     let mut by_violation = BTreeMap::<String, Vec<Failure>>::new();
     for failure in failures {
@@ -101,7 +102,8 @@ fn print_examples(failures: &[Failure]) {
     }
 
     for (name, alike) in by_violation {
-        println!("==== {name}: {} sequences", alike.len());
+        let seeds: Vec<u64> = alike.iter().take(MAX_LISTED).map(|one| one.0).collect();
+        println!("==== {name}: {} sequences, such as {seeds:?}", alike.len());
 
         let mut printed = Vec::new();
         for (seed, violation) in alike.into_iter().take(MAX_SHRUNK) {
