@@ -63,9 +63,10 @@ impl Balance {
     pub fn still_to_return(&self) -> Decimal {
         let mut taken_back = self.unreturned.min(self.reversed);
 
-        // A reversal that a further payment has made good has taken nothing.
+        // A reversal that a further payment has made good has taken nothing. A net sale below zero
+        // counts as zero, because the customer never gets more back than was paid.
         if let Some(net_sale) = self.net_sale() {
-            let missing = net_sale + self.unreturned - self.net_paid();
+            let missing = net_sale.max(Decimal::ZERO) + self.unreturned - self.net_paid();
             taken_back = taken_back.min(missing.max(Decimal::ZERO));
         }
 
@@ -188,7 +189,11 @@ impl Balance {
             return Decimal::ZERO;
         };
 
-        (active.paid_for_sale() - net_sale).max(Decimal::ZERO)
+        // An order of 100 is refunded and charged back, and then reduced to 95. The customer has got
+        // 100 too much, which is a debt of its own. The refund still credits only 95.
+        let paid_for_sale = active.paid_for_sale().max(Decimal::ZERO);
+
+        (paid_for_sale - net_sale).max(Decimal::ZERO)
     }
 
     /// The same balance, as if the order were not cancelled.

@@ -108,6 +108,9 @@ mod tests {
             ("reverse 100, refund 100", [100, 0, -100, -100]),
             ("reverse 80, refund 30, via 30 bank", [100, 70, -10, -80]),
             ("refund 30, via 30 none, reverse 100, pay 100", [200, 70, 100, 30]),
+            // An edit does not take the net sale below zero, which would be owed to the customer.
+            ("reverse 100, refund 100, edit 7 1, via 100 none", [100, 0, 0, 0]),
+            ("reverse 100, refund 100, via 100 none, edit 7 1", [100, 0, 0, 0]),
         ];
 
         for (steps, expected) in rows {
