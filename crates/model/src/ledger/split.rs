@@ -345,7 +345,8 @@ impl Ledger {
     ///
     /// That is so if an edit has reduced the line. A discount reduces no line: after a discount of
     /// 5, a refund of 10 that names a mug is for that mug, and the 5 are still owed. But a refund
-    /// of 5 that names a mug does not pay for it, and returns the discount.
+    /// of 5 that names a mug does not pay for it, and returns the discount. A refund between
+    /// the two means what it is closer to, because the mug's price may have changed since.
     fn may_be_overpaid(&self, item: &RefundedLine) -> bool {
         // Version 0.2 did not record what an edit lowered, so any line can be the cause.
         if self.lowered_lines.is_empty() || self.lowered_lines.contains(&item.line_id) {
@@ -360,7 +361,10 @@ impl Ledger {
             return false;
         };
         let rounding = tolerance::whole_pieces(self.order.minor_unit());
-        refunded_value(item, &self.order) + rounding < price
+        let value = refunded_value(item, &self.order);
+        let is_closer_to_discount = value - self.balance().overpaid() < price - value;
+
+        value + rounding < price && is_closer_to_discount
     }
 
     /// Adjusts the refunds after an edit, so that goods which were first refunded and are now also
