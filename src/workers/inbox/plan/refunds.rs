@@ -4,6 +4,7 @@
 //! from the shop's API. A refund is *recorded* once our ledger has it.
 
 use connector::shop::{ShopRefund, Stage};
+use model::ledger::OrderState;
 use model::refund::ReturnedVia;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
@@ -343,10 +344,19 @@ impl<'a> InboxPlanner<'a> {
         (not_sent - booked_by_hand).max(Decimal::ZERO)
     }
 
-    /// Sends the refunds that are ready, unless the order's payment is still waiting.
+    /// Sends the refunds that are ready, unless the order's payment or an edit is still waiting.
     pub(super) fn send_ready_refunds(&mut self, ours: &OurOrder, refunds: &PendingRefunds) {
         // A refund must not overtake its payment. Both follow once the ERP has accepted the order.
         if self.has_raised(|issue| issue.code == IssueCode::PaymentAwaitingOrder) {
+            return;
+        }
+
+        // Nor must it overtake an edit. The shop reopens a fully refunded order of 80, raises it to
+        // 120, and refunds 10. The old total has no room for that refund, and the edit follows once
+        // the ERP has responded to the cancellation.
+        let is_about_to_reopen = matches!(ours.ledger.state(), OrderState::Cancelling(_))
+            && self.has_raised(|issue| issue.code == IssueCode::ReopenWaiting);
+        if is_about_to_reopen && !self.has_same_total(ours) {
             return;
         }
 
