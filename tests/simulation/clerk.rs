@@ -126,7 +126,8 @@ fn follow_text(world: &mut World, issue: &Issue) {
 
 /// Gets the goods back and cancels the sale. Reverses its invoices as far as no refund is going to.
 fn take_sale_back(world: &mut World) {
-    let to_refund = world.shop.cash - world.shop.to_return();
+    // The money goes to the unreturned refunds first, and those have their credit notes already.
+    let to_refund = world.shop.cash - world.shop.unreturned();
     let sale = sale_of(world);
 
     sale.returned = PRODUCTS.map(|product| sale.shipped(product));
@@ -304,6 +305,12 @@ fn refund(world: &mut World, amount: i64) {
 /// Closes the issue, and makes the sale match the order's page.
 fn enter_by_hand(world: &mut World, issue: &Issue) {
     world.service.close(issue);
+
+    // A refund that ends the order cancels its sale, which then needs no credit note.
+    if !world.setup.erp_amends && world.service.ledger.balance().is_fully_refunded() {
+        world.service.recheck(&world.shop);
+        world.catch_up();
+    }
 
     let unbooked = world.movements().into_iter().find(|movement| {
         let is_payment = movement.name == PAYMENT_NAME;

@@ -35,6 +35,10 @@ use oracle::Difference::TooFewGoods;
 use oracle::Violation;
 use world::World;
 
+/// A quarter of the time goes into allocations, and the service's own allocator is the faster one.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn play(sequence: &Sequence, bug: Option<Bug>) -> (World, Result<(), Violation>) {
     let mut world = World::new(sequence.setup, bug);
     for step in &sequence.steps {

@@ -104,11 +104,13 @@ impl Difference {
             C::GoodsStopped => &[D::GoodsTooEarly, D::TooFewGoods, D::UnrecordedChargeback],
             C::PaymentInDoubt => &[D::UnrecordedChargeback],
 
-            // The questions. A refund that may be a reversal leaves open what the customer owes.
+            // The questions.
             C::RefundReturnUnknown => &[D::UnreturnedRefund, D::NetPaid],
             C::RefundNotReturned => &[D::UnreturnedRefund],
+            // This one leaves open what the customer owes, so it stands in for `PaymentReversed`.
             C::RefundMayBeReversal => &[
                 D::UnreturnedRefund,
+                D::UnrecordedChargeback,
                 D::NetPaid,
                 D::NetSale,
                 D::TooFewGoods,
@@ -153,8 +155,15 @@ impl Difference {
                 D::TooFewGoods,
                 D::TooManyGoods,
             ],
-            // A full refund would have stopped the goods.
-            C::RefundNotSent => &[D::NetSale, D::NetPaid, D::TooManyGoods, D::GoodsTooEarly],
+            // A full refund would have stopped the goods. Staff are asked to change the books, so
+            // their edits are judged only afterwards.
+            C::RefundNotSent => &[
+                D::NetSale,
+                D::EditedBooks,
+                D::NetPaid,
+                D::TooManyGoods,
+                D::GoodsTooEarly,
+            ],
             C::PaymentMismatch => &[D::NetSale, D::NetPaid, D::TooFewGoods],
 
             _ => &[],
@@ -165,7 +174,7 @@ impl Difference {
 
 /// All that differs between the shop and the ERP.
 fn differences(world: &World) -> Vec<Difference> {
-    let shop = &*without_unrecorded_chargeback(world);
+    let shop = &*shop_to_judge(world);
     let mut found = match &world.sale {
         Some(sale) if !sale.is_cancelled => differences_from_active_sale(shop, sale),
         sale => differences_from_no_sale(shop, sale.as_ref()),
@@ -200,15 +209,36 @@ fn differences(world: &World) -> Vec<Difference> {
     found
 }
 
-/// The shop as if an unrecorded chargeback had not happened. That chargeback is a difference of its
-/// own, so what follows from it need not be reported a second time.
-fn without_unrecorded_chargeback(world: &World) -> Cow<'_, Shop> {
-    let mut shop = Cow::Borrowed(&world.shop);
-    if world.unrecorded_chargeback.is_some() {
-        let shop = shop.to_mut();
-        shop.cash += std::mem::take(&mut shop.charged_back);
+/// The shop, with as much charged back as is set off against its unreturned refunds.
+///
+/// Nothing says which money a chargeback has taken, or which debt a further payment has paid. So
+/// the sums decide. A customer pays 60 for what is then reduced to 50, and charges 10 back. That has
+/// taken only the overpayment, so a refund of 3 that nobody has returned is still owed. If the order
+/// is raised instead, and the customer has paid just its net sale, nobody owes anything.
+fn shop_to_judge(world: &World) -> Cow<'_, Shop> {
+    let mut chargebacks = world.sum_of_chargebacks();
+    if chargebacks == 0 {
+        return Cow::Borrowed(&world.shop);
     }
-    shop
+    let mut shop = world.shop.clone();
+
+    // An unrecorded chargeback is a difference of its own, so what follows from it need not be
+    // reported a second time.
+    if world.unrecorded_chargeback.is_some() {
+        shop.cash += shop.charged_back;
+        chargebacks -= shop.charged_back;
+    }
+
+    let net_sale = match &world.sale {
+        Some(sale) if !sale.is_cancelled || shop.is_active() || goods::has_any(sale) => {
+            sale.net_as_sent().max(0)
+        }
+        _ => 0,
+    };
+    let missing = net_sale + shop.unreturned() - shop.cash;
+    shop.charged_back = missing.clamp(0, chargebacks);
+
+    Cow::Owned(shop)
 }
 
 /// The differences from an ERP that has cancelled the sale, or has never had it.
@@ -332,7 +362,7 @@ fn is_false_alarm(
         return found.is_empty() && ABOUT_THE_BALANCE.contains(&code);
     };
 
-    let shop = &*without_unrecorded_chargeback(world);
+    let shop = &*shop_to_judge(world);
 
     match code {
         IssueCode::TaxDiffers => tax::is_right(shop, sale),
@@ -350,10 +380,16 @@ fn is_false_alarm(
             world.unrecorded_chargeback.is_none() && money::is_right(world, sale)
         }
         IssueCode::PayoutStopped => {
-            !found.contains(&Difference::NetPaid) && !money::has_unassigned_payout(sale)
+            money::is_right(world, sale) && !money::has_unassigned_payout(sale)
         }
         IssueCode::ShipmentMissing => sale.lost_pieces() == [0, 0],
-        IssueCode::InvoiceMissing => !sale.has_lost_invoice(),
+        IssueCode::InvoiceMissing => {
+            // A new invoice with a wrong total does not replace the lost one.
+            let is_wrongly_replaced = sale.past.invoiced > 0
+                && sale.past.is_invoiced_anew
+                && found.contains(&Difference::EditedBooks);
+            !sale.has_lost_invoice() && !is_wrongly_replaced
+        }
         IssueCode::InvoicingIncomplete => is_all_posted(sale) && !money::lacks_matching(world),
 
         // After a reduction the oracle cannot tell which of a refund's quantities count. And goods
@@ -364,6 +400,9 @@ fn is_false_alarm(
         {
             false
         }
+
+        // For the same reason, a piece that staff have dropped may still be due.
+        IssueCode::ShortDelivery if shop.was_reduced && sale.edits.dropped != [0, 0] => false,
 
         // Staff who are asked for something else have not finished, so the figures may be in flux.
         // A question asks for no such work.

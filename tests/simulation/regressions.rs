@@ -3,7 +3,8 @@
 use connector::erp::bookkeeping::InvoiceWhen;
 
 use crate::generator::{
-    Discount, Dispute, Event, ManualReturn, Method, Sequence, Setup, Step, Webhook,
+    Accuracy, BookingFault, Direction, Discount, Dispute, EVERYTHING, ErpEdit, Event, Link,
+    ManualReturn, Method, Sequence, Setup, Step, Webhook,
 };
 use crate::play;
 use crate::world::World;
@@ -213,4 +214,110 @@ fn a_raised_order_with_a_chargeback_and_an_unreturned_refund_ends_paid_for_its_n
         ..BY_CARD
     };
     assert_properties_hold(setup, &events.map(Step::plain));
+}
+
+#[test]
+fn a_piece_whose_price_rises_before_its_refund_arrives_does_not_ship() {
+    let steps = [
+        Step::plain(Event::ChangePrice(1, -3)),
+        with(RefundPiece(1), Webhook::Late),
+        Step::plain(Event::ChangePrice(1, 2)),
+    ];
+    assert_properties_hold(BY_CARD, &steps);
+}
+
+#[test]
+fn a_refund_waits_for_the_edit_of_an_order_that_is_about_to_reopen() {
+    let setup = Setup {
+        ordered: [3, 2],
+        ..BY_TRANSFER
+    };
+    let lagging = |event| Step {
+        erp_lags: true,
+        ..Step::plain(event)
+    };
+    let steps = [
+        with(RefundRest, Webhook::Late),
+        Step::plain(Reopen),
+        lagging(Edit(1, 2)),
+        lagging(RefundPiece(0)),
+    ];
+    assert_properties_hold(setup, &steps);
+}
+
+#[test]
+fn chargebacks_and_unreturned_refunds_are_set_off_by_their_sums() {
+    use Event::{Invoice, RefundByHand, WinDispute};
+    const SMALL_CHARGEBACK: Event = Event::Chargeback(10, Dispute::Recorded);
+    const DISPUTE: Event = Event::Chargeback(EVERYTHING, Dispute::OnHold);
+    const SMALL_REFUND: Event = RefundByHand(3, ManualReturn::NotAtAll);
+    const FULL_REFUND: Event = RefundByHand(EVERYTHING, ManualReturn::NotAtAll);
+
+    #[rustfmt::skip]
+    let rows: [&[Event]; 7] = [
+        // The order is reduced below its refund.
+        &[Event::ShipPiece(0), FULL_REFUND, Reopen, DISPUTE, Edit(1, -1)],
+        &[Edit(0, 1), SMALL_CHARGEBACK, FULL_REFUND, Edit(1, -1)],
+        // The chargeback takes only an overpayment.
+        &[Edit(0, -1), SMALL_CHARGEBACK, SMALL_REFUND],
+        &[Edit(0, -1), SMALL_CHARGEBACK, FULL_REFUND],
+        &[Invoice, SMALL_CHARGEBACK, SMALL_REFUND, Event::CancelInShop],
+        // The customer still owes money after the dispute.
+        &[Edit(1, 2), SMALL_REFUND, SMALL_CHARGEBACK, WinDispute],
+        &[SMALL_CHARGEBACK, WinDispute, SMALL_REFUND, Event::Chargeback(10, Dispute::OnHold), Edit(1, 2)],
+    ];
+
+    for events in rows {
+        let steps: Vec<Step> = events.iter().copied().map(Step::plain).collect();
+        for erp_amends in [true, false] {
+            let setup = Setup {
+                erp_amends,
+                invoice: Some(InvoiceWhen::Paid),
+                ..BY_CARD
+            };
+            assert_properties_hold(setup, &steps);
+        }
+    }
+}
+
+#[test]
+fn an_unpaid_order_that_is_reduced_below_a_late_refund_ends_with_empty_books() {
+    let steps = [
+        Step::plain(Event::EditInErp(ErpEdit::Discount)),
+        with(Event::RefundAmount(30), Webhook::Lost),
+        Step::plain(Edit(0, -1)),
+    ];
+    for erp_amends in [true, false] {
+        let setup = Setup {
+            erp_amends,
+            ..BY_TRANSFER
+        };
+        assert_properties_hold(setup, &steps);
+    }
+}
+
+#[test]
+fn the_payout_of_a_deleted_refund_hides_neither_of_two_unreturned_ones() {
+    let unreturned = Event::RefundByHand(10, ManualReturn::NotAtAll);
+    let events = [unreturned, unreturned, RefundPiece(0), DeleteRefund];
+    assert_properties_hold(BY_CARD, &events.map(Step::plain));
+}
+
+#[test]
+fn a_payout_that_a_wrong_booking_has_shortened_is_reported() {
+    let wrong = Event::BookMoney(Direction::Outgoing, Link::NamesSale, Accuracy::WrongAmount);
+    let steps = [
+        Step::plain(Event::RefundByHand(3, ManualReturn::Bank)),
+        Step::plain(RefundPiece(0)),
+        Step {
+            booking_fault: BookingFault::LostResponse(1),
+            ..Step::plain(wrong)
+        },
+        Step::plain(Event::Answer),
+    ];
+    let setup = Setup {
+        invoice: Some(InvoiceWhen::Paid),
+        ..BY_CARD
+    };
+    assert_properties_hold(setup, &steps);
 }

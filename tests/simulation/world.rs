@@ -112,6 +112,13 @@ impl World {
         }
     }
 
+    /// All that the bank has ever taken back, also in disputes that were won.
+    pub fn sum_of_chargebacks(&self) -> i64 {
+        let transfers = self.transfers.iter();
+        let chargebacks = transfers.filter(|one| one.name.starts_with("reversal "));
+        chargebacks.map(|chargeback| -chargeback.amount).sum()
+    }
+
     /// Records the reversal at the desk, if there is one to record.
     pub fn record_chargeback(&mut self) {
         let Some(chargeback) = self.unrecorded_chargeback.take() else {
@@ -326,7 +333,7 @@ impl World {
         self.poll_shop();
         self.run_workers(BookingFault::None);
 
-        if questions::report_unasked_refunds(self) {
+        while questions::report_unasked_refunds(self) {
             self.run_workers(BookingFault::None);
         }
 

@@ -51,8 +51,8 @@ pub fn answer(world: &mut World, question: &Issue) {
                 (ManualReturn::Bank, Answer::Bank)
             };
 
-            // Of the rest, what no chargeback has taken is set off against the customer's debt.
-            refund.unreturned = (refund.unreturned - amount).min(world.shop.charged_back);
+            // A chargeback has taken any rest. If it has not, the sums no longer agree.
+            refund.unreturned = 0;
             refund.by_hand = Some(how);
             refund.paid_out += amount;
             world.shop.cash -= amount;

@@ -184,9 +184,18 @@ impl ErpSale {
         if draft.origin == DocumentOrigin::Sale {
             let lines = self.tax_of_lines_as_sent();
             let credited: Tax = self.credits.iter().map(|credit| credit.tax).sum();
-            let has_changed_tax = !self.tax().is_near(lines, CENTS)
+
+            // The tax of credits that a restore has lost is unknown here. The final documents show it.
+            let has_changed_tax = self.past.lost_change == 0
+                && !self.tax().is_near(lines, CENTS)
                 && !self.books.tax().is_near(lines - credited, CENTS);
-            return has_changed_tax || self.books.net() != self.net_as_sent();
+
+            // A backup can bring back the draft credit note of a refund that has since been deleted.
+            let without_draft_notes = self.books.sum_of(|one| one.is_posted() || one.total > 0);
+            let has_right_total = self.books.net() == self.net_as_sent()
+                || (self.past.was_restored && without_draft_notes == self.net_as_sent());
+
+            return has_changed_tax || !has_right_total;
         }
 
         // Once all tax is credited, only the sum of the credit notes matters.
