@@ -321,3 +321,59 @@ fn a_payout_that_a_wrong_booking_has_shortened_is_reported() {
     };
     assert_properties_hold(setup, &steps);
 }
+
+#[test]
+fn an_invoice_with_a_changed_tax_is_not_posted_for_an_order_that_is_reduced_below_its_credits() {
+    let events = [
+        RefundPiece(1),
+        Event::RefundAmount(30),
+        Event::EditInErp(ErpEdit::ChangeTax(1)),
+        ShipAll,
+        Edit(0, -2),
+    ];
+    let setup = Setup {
+        method: Method::CashOnDelivery,
+        ordered: [3, 1],
+        prefers_shop: true,
+        invoice: Some(InvoiceWhen::Shipped),
+        books_payments: false,
+        ..BY_CARD
+    };
+    assert_properties_hold(setup, &events.map(Step::plain));
+}
+
+#[test]
+fn an_invoice_with_a_changed_tax_is_not_posted_although_its_credit_notes_take_that_tax_back() {
+    let events = [
+        Event::ShipPiece(0),
+        Event::RefundAmount(20),
+        RefundPiece(1),
+        Event::EditInErp(ErpEdit::ChangeTax(0)),
+    ];
+    let setup = Setup {
+        method: Method::CashOnDelivery,
+        ordered: [1, 1],
+        prefers_shop: true,
+        invoice: Some(InvoiceWhen::Paid),
+        ..BY_CARD
+    };
+    assert_properties_hold(setup, &events.map(Step::plain));
+}
+
+#[test]
+fn the_tax_of_a_cancelled_order_is_compared_although_it_is_reduced_below_its_credits() {
+    let events = [
+        Event::EditInErp(ErpEdit::ChangeTax(0)),
+        Event::Invoice,
+        RefundRest,
+        Reopen,
+        Edit(0, -2),
+    ];
+    let setup = Setup {
+        method: Method::CashOnDelivery,
+        ordered: [3, 0],
+        invoice: Some(InvoiceWhen::Shipped),
+        ..BY_CARD
+    };
+    assert_properties_hold(setup, &events.map(Step::plain));
+}

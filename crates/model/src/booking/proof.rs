@@ -6,7 +6,7 @@
 //!
 //! - An invoice passes if all documents together give the net sale and the tax of each rate. It must
 //!   also name the buyer, have a reason if it is free of tax, and keep revenue off the accounts of
-//!   other rates.
+//!   other rates. If credits take the whole sale back, the invoices alone must have the order's tax.
 //! - The credit note of a refund passes if it equals its credit. It follows its invoice in all else.
 //! - Any credit note passes if all documents together give the net sale and the tax. That covers a
 //!   correction, and a refund of which staff have already credited a part.
@@ -125,6 +125,9 @@ impl Proof<'_> {
         if let Some(flaw) = self.flaw_in_tax_of_sale() {
             return Finding::Flawed(flaw);
         }
+        if let Some(flaw) = self.flaw_in_tax_of_refunded_sale() {
+            return Finding::Flawed(flaw);
+        }
 
         if let Some(addressee) = &details.addressee
             && !names_buyer(addressee, order)
@@ -214,6 +217,35 @@ impl Proof<'_> {
         let expected = ExpectedTax::of(self.ledger, self.books)?;
 
         flaw_in_tax(&expected.of_sale, &found, expected.tolerance)
+    }
+
+    /// Sets the tax of the invoices against that of the order's lines, if credits take the whole
+    /// sale back. What the credits leave then proves nothing about an invoice.
+    ///
+    /// An unpaid order is credited with 50, and then reduced to 40. No line says what tax the net
+    /// sale of -10 has, but an invoice of 40 must still have the tax that the shop charges on 40.
+    fn flaw_in_tax_of_refunded_sale(&self) -> Option<Flaw> {
+        let balance = self.ledger.balance();
+        if !balance.is_fully_refunded() {
+            return None;
+        }
+
+        let documents = self.documents.iter().copied();
+        let invoices = documents.filter(|document| document.origin == DocumentOrigin::Sale);
+
+        // The order's lines state the tax only of the whole order.
+        let invoiced: Decimal = invoices.clone().map(SaleDocument::signed_total).sum();
+        if (balance.total? - invoiced).abs() > self.tolerance_of_sale() {
+            return None;
+        }
+
+        let order = self.ledger.order();
+        let expected = tax::of_order(order)?;
+        let found = tax_of_documents(invoices)?;
+        let tolerance =
+            tolerance::tax_of_rate(order.minor_unit(), order.items.len(), self.documents.len());
+
+        flaw_in_tax(&expected, &found, tolerance)
     }
 
     fn has_total(&self) -> bool {

@@ -31,7 +31,12 @@ impl<'a> ExpectedTax<'a> {
     /// spread over both rates, but the credit note was right when it was made, and so keeps its tax.
     pub(crate) fn of(ledger: &'a Ledger, books: &SaleBooks) -> Option<ExpectedTax<'a>> {
         let order = ledger.order();
-        let (mut of_sale, mut credits) = ledger.tax_and_credits()?;
+        let (mut of_sale, mut credits) = match ledger.tax_and_credits() {
+            Some(known) => known,
+            // A cancelled order has no tax left, even if that of its credits is unknown.
+            None if ledger.state().is_cancelled() => (ledger.tax()?, Vec::new()),
+            None => return None,
+        };
         let shares = TaxShares::of(order);
         let tolerance =
             tolerance::tax_of_rate(order.minor_unit(), order.items.len(), books.documents.len());
