@@ -377,3 +377,26 @@ fn the_tax_of_a_cancelled_order_is_compared_although_it_is_reduced_below_its_cre
     };
     assert_properties_hold(setup, &events.map(Step::plain));
 }
+
+#[test]
+fn a_payment_that_staff_enter_twice_does_not_hide_their_payout() {
+    let steps = [
+        with(RefundRest, Webhook::Late),
+        Step::plain(Event::BookMoney(
+            Direction::Outgoing,
+            Link::Matched,
+            Accuracy::Right,
+        )),
+        Step::plain(Event::BookMoney(
+            Direction::Incoming,
+            Link::NamesSale,
+            Accuracy::Twice,
+        )),
+    ];
+    let setup = Setup {
+        ordered: [3, 0],
+        prefers_shop: true,
+        ..BY_CARD
+    };
+    assert_properties_hold(setup, &steps);
+}

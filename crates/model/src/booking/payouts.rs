@@ -284,6 +284,9 @@ fn has_our_payout(refund: &RefundEntry, journal: &ErpId, money: &SaleMoney) -> b
 ///
 /// Staff also move a payment of 100 to another customer by booking 100 out and 100 in. The sale has
 /// then received 100 more than was paid. Such a pair has returned nothing, and is left out.
+///
+/// On one customer's account, the same pair can be a payment that was entered twice, and the payout
+/// of a refund of 100. It then counts as that payout, and the comparison reports the second payment.
 fn paid_out_without_refund(ledger: &Ledger, money: &SaleMoney) -> Decimal {
     let (incoming, outgoing): (Vec<&MoneyBooking>, Vec<&MoneyBooking>) = money
         .posted()
@@ -291,10 +294,9 @@ fn paid_out_without_refund(ledger: &Ledger, money: &SaleMoney) -> Decimal {
         .partition(|booking| booking.amount > Decimal::ZERO);
 
     let mut surplus = received_beyond_paid(ledger, money);
-    let mut entered_by_staff: Vec<Decimal> = incoming
-        .iter()
+    let mut entered_by_staff: Vec<&MoneyBooking> = incoming
+        .into_iter()
         .filter(|booking| booking.is_by_staff())
-        .map(|booking| booking.amount)
         .collect();
 
     let mut paid_out = Decimal::ZERO;
@@ -305,9 +307,11 @@ fn paid_out_without_refund(ledger: &Ledger, money: &SaleMoney) -> Decimal {
         }
 
         let amount = -booking.amount;
-        let other_half = entered_by_staff
-            .iter()
-            .position(|entered| *entered == amount);
+        let may_be_payout = has_unpaid_refund_of(amount, ledger, money);
+        let other_half = entered_by_staff.iter().position(|entered| {
+            let moves_to_other_customer = entered.customer != booking.customer;
+            entered.amount == amount && (moves_to_other_customer || !may_be_payout)
+        });
         match other_half {
             Some(place) if booking.is_by_staff() && amount <= surplus => {
                 entered_by_staff.remove(place);
@@ -318,6 +322,12 @@ fn paid_out_without_refund(ledger: &Ledger, money: &SaleMoney) -> Decimal {
     }
 
     paid_out
+}
+
+/// Whether the order has a refund of this amount that no booking names.
+fn has_unpaid_refund_of(amount: Decimal, ledger: &Ledger, money: &SaleMoney) -> bool {
+    let mut refunds = ledger.refunds().iter();
+    refunds.any(|refund| refund.moved() == amount && paid_out_for(refund, money).is_zero())
 }
 
 /// The customer on whose account a payout is booked: the payer, unless staff have moved the money

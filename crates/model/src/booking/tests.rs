@@ -371,6 +371,9 @@ fn refunds_are_still_paid_out_after_staff_have_moved_the_payment_to_a_company() 
         // Staff have also paid the refund out.
         (REFUNDED, "customer firm, payment 100, staff -100, staff 100 on=firm, staff -30 on=firm", ""),
         ("pay 100, refund 100", "customer firm, payment 100, staff -100, staff 100 on=firm, staff -100 on=firm", ""),
+        ("pay 100, refund 100", "customer firm, payment 100, staff -100, staff 100 on=firm", "100 from card to firm"),
+        // On one account, such a pair may be the refund and a payment that was entered twice.
+        ("pay 100, refund 100", "payment 100, staff -100 in=bank, staff 100 in=bank", ""),
         ("pay 100, refund 100", "customer firm, payment 100 cancelled, staff 100 on=firm, staff -100 on=firm", ""),
         // Staff reconcile the bank themselves.
         (REFUNDED, "customer firm, payment 100 cancelled, staff 100 in=bank on=firm", "30 uncovered"),
