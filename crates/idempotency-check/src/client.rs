@@ -27,6 +27,8 @@ pub struct Request {
 pub enum Target {
     /// The URL under test.
     Main,
+    /// The URL under test, with one more query parameter.
+    OtherQuery,
     /// `--second-instance`.
     SecondInstance,
     /// The `--other-url` with this index.
@@ -98,6 +100,7 @@ fn validate_urls(options: &Options) -> Result<(), Error> {
 pub struct Client<'a> {
     options: &'a Options,
     endpoint: Endpoint,
+    with_other_query: Endpoint,
     second_instance: Option<Endpoint>,
     other_endpoints: Vec<Endpoint>,
     headers: Vec<Header>,
@@ -149,10 +152,17 @@ impl<'a> Client<'a> {
             }
         }
         validate_urls(options)?;
+
+        let mut with_other_query = options.url.clone();
+        with_other_query
+            .query_pairs_mut()
+            .append_pair("idempotency-check", "1");
+
         let resolve = |url| Endpoint::resolve(url, options);
         Ok(Self {
             options,
             endpoint: resolve(&options.url)?,
+            with_other_query: resolve(&with_other_query)?,
             second_instance: options.second_instance.as_ref().map(resolve).transpose()?,
             other_endpoints: options
                 .other_urls
@@ -211,6 +221,7 @@ impl<'a> Client<'a> {
     pub fn endpoint(&self, request: &Request) -> &Endpoint {
         match request.target {
             Target::Main => &self.endpoint,
+            Target::OtherQuery => &self.with_other_query,
             Target::SecondInstance => self
                 .second_instance
                 .as_ref()

@@ -99,7 +99,10 @@ pub fn check(
         };
         let (verdict, detail) = match result {
             Ok(detail) => (Verdict::Passed, detail),
-            Err(Interrupt::Failed(detail)) => (Verdict::Failed, detail),
+            Err(Interrupt::Failed(detail)) if rule.group == Group::Safety => {
+                (Verdict::Failed, detail)
+            }
+            Err(Interrupt::Failed(detail)) => (Verdict::Note, detail),
             Err(Interrupt::NotTested(detail)) => (Verdict::NotTested, detail),
             Err(Interrupt::Error(error)) if rule.id == CONTROL => return Err(error),
             Err(Interrupt::Error(error)) => (Verdict::Error, error.to_string()),

@@ -68,8 +68,10 @@ pub enum Group {
 pub enum Verdict {
     /// The checker tried to break the rule, and could not.
     Passed,
-    /// The API broke the rule.
+    /// The API broke a safety rule.
     Failed,
+    /// The API differs from the draft or from a convention, as safe APIs do. Stripe's does too.
+    Note,
     /// An option is missing, or the situation could not be provoked.
     NotTested,
     /// An option of the rule did not work, or the API stopped responding.
@@ -170,11 +172,11 @@ impl fmt::Display for Report {
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_unsafe = self.verdict == Verdict::Failed && self.group == Group::Safety;
+        let is_unsafe = self.verdict == Verdict::Failed;
         let verdict = match self.verdict {
             Verdict::Passed => "passed",
-            Verdict::Failed if is_unsafe => "FAILED",
-            Verdict::Failed => "failed",
+            Verdict::Failed => "FAILED",
+            Verdict::Note => "note",
             Verdict::NotTested => "not tested",
             Verdict::Error => "ERROR",
         };
@@ -183,7 +185,7 @@ impl fmt::Display for Finding {
             "  {verdict:<11} {:<20} {} ({})",
             self.id, self.rule, self.detail
         )?;
-        if self.verdict == Verdict::Failed || f.alternate() {
+        if is_unsafe || f.alternate() {
             writeln!(f, "{:14}Harm: {}", "", self.harm)?;
         }
         if is_unsafe && let Some(cause) = self.likely_cause {

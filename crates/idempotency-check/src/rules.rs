@@ -49,7 +49,7 @@ pub const RULES: &[Rule] = &[
         title: "A retry gets the first result",
         harm: "A client that lost the response never learns the result, and tries again with a new key.",
         likely_cause: Some(
-            "The response is not stored with its key, or equal requests get different fingerprints.",
+            "The key is not read, the response is not stored with its key, or equal requests get different fingerprints.",
         ),
         test: retries::replay_result,
     },
@@ -244,5 +244,13 @@ pub const RULES: &[Rule] = &[
         harm: "A retry that was serialised again is rejected.",
         likely_cause: None,
         test: protocol::respelled_json,
+    },
+    Rule {
+        id: "query-scope",
+        group: Group::Convention,
+        title: "No replay for another query",
+        harm: "If a route reads its query, a request with other parameters is acknowledged, and never runs.",
+        likely_cause: None,
+        test: protocol::query_scope,
     },
 ];

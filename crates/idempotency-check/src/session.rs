@@ -13,6 +13,10 @@ use crate::{Error, Exchange, Hook, Hooks, Options};
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(20);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
 
+/// Why a rule is not tested if the session [may overcount](Session::may_overcount).
+pub const NEEDS_COUNT: &str =
+    "a retry gets another result; needs --count to tell a duplicate from a wrong replay";
+
 /// Why a rule ends without passing.
 pub enum Interrupt {
     Failed(String),
@@ -45,6 +49,9 @@ pub struct Profile {
     pub replays_succeed: bool,
     /// Whether a replay has the result of the first response, and a new effect has another.
     pub replays_are_recognisable: bool,
+    /// Whether a retry gets a result other than the first one. The API has then either made a second
+    /// effect or replayed something wrong, and only a count shows which.
+    pub retries_look_new: bool,
 }
 
 /// One run of the checker.
@@ -307,11 +314,20 @@ impl<'a> Session<'a> {
         })
     }
 
+    /// Whether [`Session::effects`] may take a wrong replay for an effect.
+    pub fn may_overcount(&self) -> bool {
+        self.hooks.count.is_none() && self.profile.retries_look_new
+    }
+
     /// Fails unless the rule has made exactly `expected` effects so far.
     pub fn expect_effects(&self, expected: usize) -> Result<(), Interrupt> {
         let effects = self.effects()?;
+        let are_too_many = usize::try_from(effects).is_ok_and(|effects| effects > expected);
+
         if usize::try_from(effects) == Ok(expected) {
             Ok(())
+        } else if are_too_many && self.may_overcount() {
+            not_tested(NEEDS_COUNT)
         } else if self.hooks.count.is_some() {
             failed(format!("effects: {effects}, expected {expected}"))
         } else {

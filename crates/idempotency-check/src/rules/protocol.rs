@@ -8,9 +8,9 @@ use serde_json::value::RawValue;
 use super::RuleResult;
 use super::retries::reuse_key;
 use crate::Error;
-use crate::client::Request;
+use crate::client::{Request, Target};
 use crate::http::Response;
-use crate::session::{Session, failed, not_tested};
+use crate::session::{NEEDS_COUNT, Session, failed, not_tested};
 
 pub fn missing_key(session: &mut Session<'_>) -> RuleResult {
     match send_without_key(session)?.status {
@@ -137,6 +137,35 @@ pub fn respelled_json(session: &mut Session<'_>) -> RuleResult {
     }
     session.expect_effects(1)?;
     Ok("2 requests, 1 effect".to_owned())
+}
+
+/// This is no safety rule, because the checker cannot know which parameters an API reads. An API that
+/// ignores the added one is right to replay.
+pub fn query_scope(session: &mut Session<'_>) -> RuleResult {
+    let request = session.client.new_request();
+    session.create(&request)?;
+    let request = Request {
+        target: Target::OtherQuery,
+        ..request
+    };
+    let other = session.send("same key, one more query parameter", &request)?;
+    let status = other.status;
+
+    if !session.is_done(&other) {
+        if !other.is_client_error() || status == session.profile.replay_status {
+            return not_tested(format!("got {status}, which the query may not have caused"));
+        }
+        return Ok(format!("got {status}"));
+    }
+
+    if session.may_overcount() {
+        return not_tested(NEEDS_COUNT);
+    }
+    if session.effects()? > 1 {
+        return Ok("the other query made its own effect".to_owned());
+    }
+
+    failed("replayed, which is safe only if the fingerprint has every parameter that a route reads")
 }
 
 fn send_without_key(session: &mut Session<'_>) -> Result<Response, Error> {

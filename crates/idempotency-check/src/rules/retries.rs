@@ -71,6 +71,8 @@ pub fn two_keys(session: &mut Session<'_>) -> RuleResult {
     session.profile.replays_succeed = session.is_done(&replay);
     session.profile.replays_are_recognisable =
         results_differ && session.same_result(&first, &replay);
+    session.profile.retries_look_new =
+        session.has_result(&replay) && !session.same_result(&first, &replay);
     Ok(detail.to_owned())
 }
 
@@ -176,6 +178,10 @@ pub fn two_instances(session: &mut Session<'_>) -> RuleResult {
         &[Target::Main, Target::SecondInstance],
         TWO_INSTANCE_ROUNDS,
     )?;
+
+    if session.profile.retries_look_new {
+        return not_tested("1 effect each, but even one instance gives a retry another result");
+    }
     retry_at(session, Target::SecondInstance)?;
     Ok(detail)
 }
@@ -215,6 +221,12 @@ fn expect_one_result(session: &Session<'_>, responses: &[Response]) -> Result<()
             rejection.status
         ));
     }
+
+    // If even a later retry gets another result, no race is to blame. `replay-result` reports that.
+    if session.profile.retries_look_new {
+        return Ok(());
+    }
+
     let mut results = responses
         .iter()
         .filter(|response| session.has_result(response));
@@ -242,7 +254,9 @@ fn is_contested(session: &Session<'_>, responses: &[Response]) -> bool {
 pub fn different_payload(session: &mut Session<'_>) -> RuleResult {
     let response = reuse_key(session)?;
     if !response.is_client_error() {
-        let outcome = if session.effects()? > 1 {
+        let outcome = if session.may_overcount() {
+            "perhaps a new effect"
+        } else if session.effects()? > 1 {
             "a new effect"
         } else {
             "no effect"

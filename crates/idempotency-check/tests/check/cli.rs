@@ -92,12 +92,12 @@ fn strict_demands_every_rule_but_no_second_instance() {
 fn a_failed_safety_rule_exits_with_1_and_shows_harm_and_evidence() {
     let output = run(
         &url(&Server::start(Some(Defect::IgnoresKey), None)),
-        &[AUTH, "--only", "replay"],
+        &[AUTH, "--only", "replay-result"],
     );
     assert_eq!(output.code, 1);
     let explanation = [
         "FAILED",
-        "Harm: Every retry",
+        "Harm: A client that lost the response",
         "Likely cause: The key",
         "docs/adopting.md#common-mistakes",
     ];
@@ -116,13 +116,15 @@ fn a_failed_safety_rule_exits_with_1_and_shows_harm_and_evidence() {
 }
 
 #[test]
-fn other_failed_rules_exit_with_0() {
+fn a_difference_from_the_draft_is_a_note_and_exits_with_0() {
     let output = run(
         &url(&Server::start(Some(Defect::Unconventional), None)),
         &[AUTH, "--only", "mismatch-status"],
     );
     assert_eq!(output.code, 0);
-    assert!(output.stdout.contains("got 409"), "{}", output.stdout);
+    for expected in ["note        mismatch-status", "got 409"] {
+        assert!(output.stdout.contains(expected), "{}", output.stdout);
+    }
 }
 
 #[test]

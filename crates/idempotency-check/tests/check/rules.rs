@@ -12,9 +12,10 @@ pub const BODY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/check/order.j
 const REFUND: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/check/refund.json");
 
 /// Each defect, the rule that must find it, and whether it does so without `--count`.
-const DEFECTS: [(Defect, &str, bool); 27] = [
+const DEFECTS: [(Defect, &str, bool); 28] = [
     (Defect::UsesPayloadAsKey, "two-keys", false),
-    (Defect::IgnoresKey, "replay", true),
+    (Defect::IgnoresKey, "replay", false),
+    (Defect::IgnoresKey, "replay-result", true),
     (Defect::RejectsEveryRetry, "replay-result", true),
     (Defect::FailsEveryRetry, "replay-result", true),
     (Defect::ReplaysEmptyBody, "replay-result", true),
@@ -158,17 +159,43 @@ fn without_a_count_no_defect_passes() {
 }
 
 #[test]
-fn an_unconventional_server_fails_every_rule_except_the_safety_rules() {
+fn an_unconventional_server_gets_a_note_for_every_rule_except_the_safety_rules() {
     let server = Server::start(Some(Defect::Unconventional), None);
     let report = run(&server, &server.hooks(), &[]).expect("a verdict");
     for finding in &report.findings {
         let expected = if finding.group == Group::Safety {
             Verdict::Passed
         } else {
-            Verdict::Failed
+            Verdict::Note
         };
         assert_eq!(finding.verdict, expected, "{finding:#}");
     }
+}
+
+#[test]
+fn a_wrong_replay_is_not_called_a_duplicate() {
+    let only = ["--only", "replay,replay-result,burst,two-instances"];
+
+    thread::scope(|scope| {
+        for defect in [Defect::ReplaysEmptyBody, Defect::ReplaysWrongId] {
+            for is_counted in [true, false] {
+                scope.spawn(move || {
+                    let server = Server::start(Some(defect), None);
+                    let mut hooks = server.hooks();
+                    if !is_counted {
+                        hooks.count = None;
+                    }
+
+                    let report = run(&server, &hooks, &only).expect("a verdict");
+                    assert_eq!(
+                        report.safety_rules(Verdict::Failed),
+                        ["replay-result"],
+                        "{defect:?}\n{report}"
+                    );
+                });
+            }
+        }
+    });
 }
 
 #[test]

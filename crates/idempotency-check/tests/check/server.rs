@@ -22,6 +22,7 @@ pub enum Defect {
     FailsEveryRetry,
     ReplaysEmptyBody,
     ReplaysLatestResult,
+    ReplaysWrongId,
     ChecksThenActs,
     ReplaysEmptyBodyInProgress,
     RejectsRetryInProgress,
@@ -323,6 +324,7 @@ impl Server {
             Some(Defect::FailsEveryRetry) => (500, json!({})),
             Some(Defect::ReplaysEmptyBody) => (201, json!({})),
             Some(Defect::ReplaysLatestResult) => (201, json!({"id": state.last_id})),
+            Some(Defect::ReplaysWrongId) => (201, json!({"id": uuid::Uuid::new_v4().to_string()})),
             Some(Defect::SaysAlreadyDone | Defect::SaysAlreadyDoneAfterCrash) => (409, json!({})),
             _ => stored.clone(),
         }
@@ -339,6 +341,10 @@ impl Server {
                 | Defect::IgnoresPathAndOtherBodies,
             ) => {
                 format!("{client} {key}")
+            }
+            Some(Defect::Unconventional) => {
+                let without_query = path.split('?').next().unwrap_or_default();
+                format!("{client} {without_query} {key}")
             }
             Some(Defect::TruncatesKey) => format!("{client} {path} {key:.64}"),
             Some(
