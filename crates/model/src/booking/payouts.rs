@@ -138,9 +138,10 @@ fn payout_in_wrong_journal(
         return None;
     }
 
-    let our_payouts = money
-        .posted()
-        .filter(|booking| !booking.is_by_staff() && booking.is_payout_of(refund));
+    // A webhook ERP names no journal, because it chooses one itself.
+    let our_payouts = money.posted().filter(|booking| {
+        !booking.is_by_staff() && booking.journal.is_some() && booking.is_payout_of(refund)
+    });
     let amount = -our_payouts.map(|payout| payout.amount).sum::<Decimal>();
 
     // Staff can also take a payout back with an incoming payment of its amount.
