@@ -1,6 +1,6 @@
 # `make` lists the targets. Building needs Rust, a C compiler and the OpenSSL headers. The tests also
-# need curl, PostgreSQL 13 or later, PgBouncer, nginx and Python 3. Targets that install packages use
-# apt-get, and only as root or with passwordless sudo.
+# need curl, PostgreSQL 13 or later, PgBouncer, pgloader, nginx and Python 3. Targets that install packages
+# use apt-get, and only as root or with passwordless sudo.
 
 CARGO ?= cargo
 
@@ -24,9 +24,10 @@ build: ## build the service without running it
 	@sh tests/tools/need-openssl.sh
 	$(CARGO) build --locked
 
-test: ## run the tests and a short chaos run (installs PostgreSQL, PgBouncer, nginx, Python 3; MATRIX=1: the full run, as in CI)
+test: ## run the tests and a short chaos run (installs PostgreSQL, PgBouncer, pgloader, nginx, Python 3; MATRIX=1: the full run, as in CI)
 	@sh tests/tools/need-openssl.sh
 	@sh tests/tools/need-postgres.sh
+	@sh tests/tools/need-pgloader.sh
 	@sh tests/tools/need-bench.sh
 	@sh tests/tools/need-python.sh
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh
@@ -44,7 +45,7 @@ bench: dist ## run the benchmarks and update docs/benchmarks.md (options: QUICK=
 bench-growth: dist ## benchmark large tables, the desk, retention and long polls (options: ROWS=100000, ONLY=desk)
 	python3 -B tests/perf/growth.py $(if $(ROWS),--rows $(ROWS)) $(if $(ONLY),--only $(ONLY))
 
-bench-stock: dist ## benchmark a stock round over 10,000 SKUs
+bench-stock: dist ## benchmark the rounds of stock and prices over 10,000 SKUs
 	python3 -B tests/perf/stock.py
 
 bench-odoo: ## measure what an order and a burst of invoices cost Odoo 19 (set up like test-odoo; options: ORDERS=40, INVOICES=500)
@@ -70,9 +71,10 @@ chaos: ## run the chaos tests and write docs/chaos-report.md (options: MINUTES=3
 # The former name of `chaos`.
 bench-faults: chaos
 
-test-desk: ## run the browser tests of the operator UI (installs Chromium)
+test-desk: ## run the browser tests of the operator UI (installs Chromium, and an OpenID provider in target/; needs Node.js 20)
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-chromium.sh
+	@sh tests/tools/need-identity-provider.sh
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test e2e -- desk::
 
 test-erp: ## run the end-to-end tests against Tryton (set up in target/; needs Python 3.11)

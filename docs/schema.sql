@@ -72,6 +72,7 @@ CREATE TABLE connections (
     paused_at     TIMESTAMP,
     last_error    TEXT,
     last_error_at TIMESTAMP,
+    allow_private BOOLEAN NOT NULL DEFAULT false,
     PRIMARY KEY (tenant_id, destination),
     FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
 );
@@ -325,6 +326,19 @@ CREATE TABLE payments (
     FOREIGN KEY (tenant_id, order_id) REFERENCES orders(tenant_id, order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
 
+CREATE TABLE people (
+    tenant_id TEXT COLLATE "C" NOT NULL,
+    name      TEXT COLLATE "C" NOT NULL,
+    role      TEXT NOT NULL,
+    issuer    TEXT COLLATE "C" NOT NULL,
+    email     TEXT COLLATE "C",
+    subject   TEXT COLLATE "C",
+    key_hash  TEXT COLLATE "C" NOT NULL,
+    PRIMARY KEY (tenant_id, name),
+    UNIQUE (tenant_id, issuer, email),
+    UNIQUE (tenant_id, issuer, subject)
+);
+
 CREATE TABLE recipients (
     tenant_id     TEXT COLLATE "C" NOT NULL,
     address       TEXT COLLATE "C" NOT NULL,
@@ -334,6 +348,7 @@ CREATE TABLE recipients (
     next_check_at TIMESTAMP NOT NULL,
     sent_at       TIMESTAMP,
     error         TEXT,
+    allow_private BOOLEAN NOT NULL DEFAULT false,
     PRIMARY KEY (tenant_id, address),
     FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
 );
@@ -441,6 +456,7 @@ CREATE TABLE shops (
     compared_until       TIMESTAMP,
     webhook_disabled     BOOLEAN NOT NULL DEFAULT false,
     reading_changed_at   TIMESTAMP,
+    allow_private        BOOLEAN NOT NULL DEFAULT false,
     PRIMARY KEY (tenant_id, channel),
     FOREIGN KEY (key_hash) REFERENCES api_keys(key_hash),
     FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
@@ -471,6 +487,8 @@ CREATE TABLE stock_syncs (
     lost_responses BIGINT NOT NULL DEFAULT 0,
     paused_at      TIMESTAMP,
     unverified     TEXT NOT NULL DEFAULT '{}',
+    prices_enabled BOOLEAN NOT NULL DEFAULT false,
+    price_limit    INTEGER NOT NULL DEFAULT 0,
     PRIMARY KEY (tenant_id, channel),
     FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
 );

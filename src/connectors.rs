@@ -91,21 +91,39 @@ pub fn shop(kind: &str) -> Option<&'static dyn ShopConnector> {
 
 /// Opens the ERP gateway of a connection, with the driver of its kind.
 pub struct Gateways {
-    pub(crate) access: Access,
+    access: Access,
+    /// For the connections that may use a private address.
+    private_access: Access,
     drivers: Vec<Box<dyn Driver>>,
 }
 
 impl Gateways {
-    /// `timeout` covers one whole request. `allow_private` permits private addresses and `http://`.
+    /// `timeout` covers one whole request. `allow_private` permits private addresses and `http://`
+    /// for every connection.
     #[must_use]
     pub fn new(secrets: Secrets, timeout: Duration, allow_private: bool) -> Gateways {
         let access = Access {
             client: http::Client::new(timeout, allow_private),
             secrets,
         };
+        let private_access = Access {
+            client: access.client.allowing_private(true),
+            secrets: access.secrets.clone(),
+        };
+
         Gateways {
             access,
+            private_access,
             drivers: drivers(),
+        }
+    }
+
+    /// The HTTP client and the secrets with which a connection is opened.
+    pub(crate) fn access_for(&self, settings: Settings<'_>) -> &Access {
+        if settings.allow_private {
+            &self.private_access
+        } else {
+            &self.access
         }
     }
 
@@ -128,6 +146,6 @@ impl Gateways {
             );
             return Err(Failure::Misconfigured(message));
         };
-        driver.open(settings, &self.access)
+        driver.open(settings, self.access_for(settings))
     }
 }

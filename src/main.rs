@@ -74,6 +74,9 @@ enum Command {
     /// Sync stock levels from the ERP to shops.
     #[command(subcommand)]
     Stock(cli::stock::Command),
+    /// Sync regular prices from the ERP to shops.
+    #[command(subcommand)]
+    Prices(cli::prices::Command),
     /// Notify operators when orders need attention or a connection is down.
     #[command(subcommand)]
     Notify(cli::notify::Command),
@@ -88,6 +91,9 @@ enum Command {
     /// Manage API keys.
     #[command(subcommand)]
     Key(cli::key::Command),
+    /// Manage the people who use the desk through single sign-on.
+    #[command(subcommand)]
+    Person(cli::person::Command),
 }
 
 #[derive(Subcommand)]
@@ -144,6 +150,7 @@ fn run(command: Command) -> Result<ExitCode, CliError> {
             | Command::Mail(_)
             | Command::Shop(_)
             | Command::Stock(_)
+            | Command::Prices(_)
             | Command::Notify(_)
     ) {
         order_service::connectors::require_root_certificates()?;
@@ -161,11 +168,13 @@ fn run(command: Command) -> Result<ExitCode, CliError> {
         Command::Mail(command) => cli::mail::run(&config, command)?,
         Command::Shop(command) => cli::shop::run(&config, command)?,
         Command::Stock(command) => cli::stock::run(&config, command)?,
+        Command::Prices(command) => cli::prices::run(&config, command)?,
         Command::Notify(command) => cli::notify::run(&config, command)?,
         Command::Retention(Retention::Run { dry_run, force }) => clean(&config, dry_run, force)?,
         Command::Erase(args) => cli::erase::run(&config, &args)?,
         Command::Reindex => reindex(&config)?,
         Command::Key(command) => cli::key::run(&config, command)?,
+        Command::Person(command) => cli::person::run(&config, command)?,
         Command::Openapi | Command::Settings => {
             unreachable!("handled before the settings are read")
         }

@@ -21,5 +21,5 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - uses: Swatinem/rust-cache@v2
-      - run: apt-get update && apt-get install --yes --no-install-recommends python3-dev python3-venv
+      - run: apt-get update && apt-get install --yes --no-install-recommends python3-dev python3-venv wkhtmltopdf
       - run: make test-odoo

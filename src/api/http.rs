@@ -1,7 +1,7 @@
 //! What all routes share: extractors, middleware and error responses.
 
 mod accept;
-pub(super) mod access;
+pub(crate) mod access;
 pub(crate) mod body;
 pub(super) mod caller;
 pub(super) mod error;

@@ -17,10 +17,11 @@ use tokio::sync::oneshot;
 use crate::api::http::{limits, trace};
 use crate::api::{self, AppState, Readiness};
 use crate::config::{self, Config, CorsOrigins};
+use crate::connectors::webhook::receiver_test::{OrderTemplate, ReceiverTest};
 use crate::connectors::{self, Failure, Gateway, Gateways, Mailers, sandbox};
 use crate::db::{self, Db, MigrateError, OpenError, Pool, Pools, Usage};
 use crate::id::TenantId;
-use crate::store::api_key::{self, KeyError, SCOPES, last_use};
+use crate::store::api_key::{self, KeyError, SCOPES, last_use, session};
 use crate::store::connection::{Connection, Destination, NO_ERP};
 use crate::telemetry::metrics::{Metrics, PoolConnections, Role};
 use crate::workers::collector;
@@ -87,6 +88,10 @@ impl App {
     pub fn build(config: Config) -> Result<App, StartError> {
         let state = web::Data::new(AppState::open(config)?);
         prepare_schema(&state.config, db::migrate)?;
+        if !state.config.key_sign_in {
+            end_sessions_of_keys(&state.config)?;
+        }
+
         let metrics = web::Data::new(metrics_of(&state.pools));
         metrics.add_role(Role::Api);
         let relay = state.config.relay.then(|| {
@@ -268,6 +273,35 @@ pub fn gateway(config: &Config, connection: &Connection) -> Result<Box<dyn Gatew
     gateways(config).open(connection)
 }
 
+/// Prepares `erp test` for the receiver of a connection.
+///
+/// # Errors
+/// The connection is no webhook, or is misconfigured.
+pub fn receiver_test(
+    config: &Config,
+    connection: &Connection,
+    template: OrderTemplate,
+    now: db::Timestamp,
+) -> Result<ReceiverTest, Failure> {
+    let gateways = gateways(config);
+    let settings = connection.into();
+
+    // Every UUID has the same version bits, so the two halves are mixed.
+    let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
+    let access = gateways.access_for(settings);
+    ReceiverTest::open(settings, access, template, high ^ low, now)
+}
+
+/// Deletes the sessions that began with an API key, so that switching that sign-in on again revives
+/// none. A database that takes no writes does not prevent the start: the desk refuses them anyway.
+fn end_sessions_of_keys(config: &Config) -> Result<(), StartError> {
+    let mut db = Db::open(&config.database)?;
+    if let Err(error) = session::end_all_of_keys(&mut db) {
+        log::warn!(error:%; "the sessions of API keys could not be deleted");
+    }
+    Ok(())
+}
+
 fn gateways(config: &Config) -> Gateways {
     Gateways::new(
         config.secrets.clone(),
@@ -338,11 +372,13 @@ fn serve(
     let drain = state.config.drain;
     let keep_alive = state.config.keep_alive;
     let gateways = web::Data::new(gateways(&state.config));
+    let identity_provider = web::Data::new(desk::Provider::of(&state.config));
     let app = move || {
         actix_web::App::new()
             .app_data(state.clone())
             .app_data(metrics.clone())
             .app_data(gateways.clone())
+            .app_data(identity_provider.clone())
             .wrap(from_fn(limits::limit_response_memory))
             .wrap(from_fn(trace::middleware))
             .configure(desk::configure)

@@ -63,6 +63,7 @@ fn print_next_steps(pending: usize) -> Result<(), CliError> {
          or needs attention.\n\
          Next steps:\n\
          - Run 'order-service key list': keys revoked since the backup are valid again.\n\
+         - Run 'order-service person list': people removed since the backup have access again.\n\
          - If an ERP or mail server has moved since the backup, run 'erp set' or 'mail set' before you start the service.\n\
          - Stop the warehouse, and note which sales the ERP has held, cancelled, edited or credited since the backup.\n\
          - Have the shops resend all their commands since the backup, in order.\n\

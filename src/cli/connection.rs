@@ -4,14 +4,32 @@ use order_service::config::{Config, SECRET_PREFIX};
 use order_service::db::{self, Db};
 use order_service::id::TenantId;
 use order_service::store::api_key;
+use order_service::store::audit_log::security::Action;
 use order_service::store::connection::{self, Connection, Destination, NO_ERP};
 use order_service::workers::relay;
 use order_service::{app, outbox};
 
-use super::{CliError, printable, report};
+use super::{CliError, audit, describe_remote, printable, report};
+
+/// Like [`save`], for a connection whose secret a running service may not have read.
+pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(), CliError> {
+    save(config, db, wanted)?;
+
+    if let Some(name) = &wanted.secret_name {
+        advise_restart(name);
+    }
+    Ok(())
+}
+
+/// A service reads the variable with this name only when it starts.
+pub(super) fn advise_restart(name: &str) {
+    report(format!(
+        "restart the service if it was already running when {name} was set"
+    ));
+}
 
 /// Validates and saves a tenant's connection.
-pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(), CliError> {
+pub(super) fn save(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(), CliError> {
     let tenant = &wanted.tenant_id;
     if !api_key::tenant_exists(db, tenant)? {
         return Err(format!("there is no tenant '{tenant}'; 'key add' creates one").into());
@@ -28,6 +46,7 @@ pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(
     app::check_connection(config, wanted)?;
     let before = connection::find(db, tenant, wanted.destination)?;
     let in_doubt = relay::connect(db, wanted)?;
+    record_in_audit_log(db, before.as_ref(), wanted)?;
     let waiting = outbox::waiting(db, tenant, wanted.destination)?;
     if wanted.kind == NO_ERP {
         // Withdraw the pending messages now. An ERP connected before the next relay tick must not
@@ -41,6 +60,11 @@ pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(
         report(format!(
             "tenant '{tenant}' has no {what}; {waiting} pending messages are withdrawn"
         ));
+    } else if let Some(channel) = wanted.destination.channel() {
+        report(format!(
+            "shop '{channel}' is notified through '{}'; {waiting} messages are pending",
+            wanted.kind
+        ));
     } else {
         report(format!(
             "tenant '{tenant}' is connected to '{}'; {waiting} messages are pending",
@@ -53,11 +77,6 @@ pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(
              then resolve each one (GET /v1/stuck)"
         ));
     }
-    if let Some(name) = &wanted.secret_name {
-        report(format!(
-            "restart the service if it was already running when {name} was set"
-        ));
-    }
     let Some(saved) = connection::find(db, tenant, wanted.destination)? else {
         return Ok(());
     };
@@ -67,6 +86,30 @@ pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(
     print_operator_settings(&saved)?;
     print_choices(config, &saved);
     Ok(())
+}
+
+fn record_in_audit_log(
+    db: &mut Db,
+    before: Option<&Connection>,
+    wanted: &Connection,
+) -> Result<(), CliError> {
+    let mut detail = describe_remote(
+        &wanted.kind,
+        wanted.url.as_deref(),
+        wanted.secret_name.as_deref(),
+        wanted.allow_private,
+    );
+    if before.is_some_and(|before| before.options != wanted.options) {
+        detail.push_str(", other options");
+    }
+
+    audit(
+        db,
+        &wanted.tenant_id,
+        Action::ConnectionChanged,
+        wanted.destination.as_str(),
+        &detail,
+    )
 }
 
 fn print_dropped_mappings(before: &Connection, saved: &Connection) -> Result<(), CliError> {

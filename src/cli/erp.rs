@@ -5,28 +5,45 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use order_service::config::Config;
 use order_service::connectors::bookkeeping::{self, Bookkeeping};
-use order_service::db::rfc3339;
+use order_service::db::{Db, rfc3339};
 use order_service::id::TenantId;
-use order_service::store::connection::{Destination, find};
+use order_service::store::connection::{Connection, Destination, find};
 use order_service::workers::erp_sync::ErpPoller;
 
 use super::reconcile::{self, Reconcile};
-use super::{CliError, connection, open_existing, report};
+use super::{CliError, connection, open_existing, print_changes, report};
 
+mod change;
+mod given;
 mod options;
+mod test;
 
+use change::Changes;
 use options::ErpOptions;
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Create or update a tenant's ERP connection. Pending messages are then delivered to it.
+    /// Create a tenant's ERP connection, or replace all its options. Pending messages are then
+    /// delivered to it.
     Set(Set),
+    /// Print the connection's options, one in each line. Secrets are not shown.
+    Show {
+        /// The tenant.
+        #[arg(long)]
+        tenant: TenantId,
+    },
+    /// Change or remove some of the connection's options, and keep the others.
+    ///
+    /// A repeated option keeps its other values: --tax 19=15 replaces only the tax for 19 %.
+    Change(Change),
     /// Check that the ERP is reachable and accepts the credentials.
     Check {
         /// The tenant.
         #[arg(long)]
         tenant: TenantId,
     },
+    /// Test a webhook's receiver against the rules of the guide. This creates orders in the ERP.
+    Test(test::Test),
     /// Compare the orders here with the ERP's, and list what is missing, extra or different.
     Reconcile(Reconcile),
 }
@@ -40,29 +57,75 @@ pub(crate) struct Set {
     erp: ErpOptions,
 }
 
+#[derive(Args)]
+pub(crate) struct Change {
+    /// The tenant.
+    #[arg(long)]
+    tenant: TenantId,
+    #[command(flatten)]
+    changes: Changes,
+}
+
 pub(crate) fn run(config: &Config, command: Command) -> Result<ExitCode, CliError> {
     if let Command::Reconcile(args) = &command {
         return reconcile::run(config, args);
     }
+    if let Command::Test(args) = &command {
+        return Ok(test::run(config, args));
+    }
     let mut db = open_existing(config)?;
     match command {
-        Command::Set(Set { tenant, erp }) => {
-            let mut wanted = erp.connection(&tenant)?;
-            let previous = find(&mut db, &tenant, Destination::Erp)?
-                .map(|previous| previous.options)
-                .unwrap_or_default();
-            wanted.options = bookkeeping::with_start(wanted.options, &previous, db.now()?);
-            connection::set(config, &mut db, &wanted)?;
-            print_bookkeeping(
-                Bookkeeping::read(&previous),
-                Bookkeeping::read(&wanted.options),
-            );
-            ErpPoller::renew_key(&mut db, &tenant)?;
-        }
+        Command::Set(Set { tenant, erp }) => save(config, &mut db, erp.connection(&tenant)?)?,
+        Command::Show { tenant } => show(&mut db, &tenant)?,
+        Command::Change(args) => change(config, &mut db, &args)?,
         Command::Check { tenant } => connection::check(config, &mut db, &tenant, Destination::Erp)?,
-        Command::Reconcile(_) => unreachable!("handled above"),
+        Command::Reconcile(_) | Command::Test(_) => unreachable!("handled above"),
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn save(config: &Config, db: &mut Db, mut wanted: Connection) -> Result<(), CliError> {
+    let previous = find(db, &wanted.tenant_id, Destination::Erp)?
+        .map(|previous| previous.options)
+        .unwrap_or_default();
+    wanted.options = bookkeeping::with_start(wanted.options, &previous, db.now()?);
+
+    connection::set(config, db, &wanted)?;
+    print_bookkeeping(
+        Bookkeeping::read(&previous),
+        Bookkeeping::read(&wanted.options),
+    );
+    ErpPoller::renew_key(db, &wanted.tenant_id)?;
+    Ok(())
+}
+
+fn show(db: &mut Db, tenant: &TenantId) -> Result<(), CliError> {
+    let current = existing(db, tenant)?;
+
+    let options = given::of_connection(&current)?;
+    for option in &options {
+        report(option);
+    }
+    given::check_complete(&current, &options)
+}
+
+fn change(config: &Config, db: &mut Db, args: &Change) -> Result<(), CliError> {
+    let current = existing(db, &args.tenant)?;
+    let before = given::of_connection(&current)?;
+    given::check_complete(&current, &before)?;
+
+    let wanted = given::connection(&current, &args.changes.apply(&before)?)?;
+    let after = given::of_connection(&wanted)?;
+    save(config, db, wanted)?;
+
+    print_changes(&before, &after);
+    Ok(())
+}
+
+fn existing(db: &mut Db, tenant: &TenantId) -> Result<Connection, CliError> {
+    let found = find(db, tenant, Destination::Erp)?;
+    let missing = format!("tenant '{tenant}' has no ERP; 'erp set' creates the connection");
+    Ok(found.ok_or(missing)?)
 }
 
 /// Each `erp set` replaces all options, so a forgotten one must not end in silence.
@@ -81,5 +144,11 @@ fn print_bookkeeping(old: Bookkeeping, new: Bookkeeping) {
             )),
             (None, None) => {}
         }
+    }
+
+    match (old.send_invoices, new.send_invoices) {
+        (false, true) => report("--send-invoices covers what the service posts from now on"),
+        (true, false) => report("--send-invoices is now off"),
+        _ => {}
     }
 }

@@ -8,8 +8,9 @@ use order_service::config::{Config, DatabaseUrl};
 use order_service::db::{self, Db};
 use order_service::id::TenantId;
 use order_service::store::api_key::{self, KeyInfo};
+use order_service::store::audit_log::security::Action;
 
-use super::{CliError, hint, open_existing};
+use super::{CliError, audit, hint, open_existing};
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -57,6 +58,13 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
         } => {
             let scopes: Vec<&str> = scopes.iter().map(|scope| scope.trim()).collect();
             let key = api_key::issue_for(&mut db, &tenant, &client, &scopes, expires)?;
+
+            // The entry comes before the output, so that nobody holds a key that the log lacks.
+            let key_hash = api_key::hash(&key);
+            let key_id = api_key::id_of(&key_hash);
+            let detail = format!("key {key_id} with {}", scopes.join(", "));
+            audit(&mut db, &tenant, Action::KeyAdded, &client, &detail)?;
+
             // Standard output holds only the key, for scripts.
             hint(format!(
                 "API key for tenant '{tenant}', client '{client}' in {} (shown only once):",

@@ -42,6 +42,9 @@ pub(crate) struct Set {
     /// The variable that holds the password; its name begins with `ORDERS_SECRET_`.
     #[arg(long, requires = "user")]
     secret_env: Option<String>,
+    /// Allow this mail server a private or loopback address, and no encryption.
+    #[arg(long, requires = "url")]
+    allow_private: bool,
 }
 
 pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
@@ -60,6 +63,7 @@ fn connect(config: &Config, db: &mut Db, set: Set) -> Result<(), CliError> {
         from,
         user,
         secret_env: secret_name,
+        allow_private,
     } = set;
     let bare = Connection::new(&tenant, Destination::Mail, &kind);
     if kind != SMTP {
@@ -86,6 +90,7 @@ fn connect(config: &Config, db: &mut Db, set: Set) -> Result<(), CliError> {
         &Connection {
             url,
             secret_name,
+            allow_private,
             options,
             ..bare
         },

@@ -8,6 +8,8 @@ pub(crate) mod key;
 pub(crate) mod mail;
 pub(crate) mod migrate;
 pub(crate) mod notify;
+pub(crate) mod person;
+pub(crate) mod prices;
 pub(crate) mod reconcile;
 pub(crate) mod shop;
 pub(crate) mod stock;
@@ -18,6 +20,9 @@ use std::io::{Write, stderr, stdout};
 use order_service::app;
 use order_service::config::Config;
 use order_service::db::{self, Db};
+use order_service::id::TenantId;
+use order_service::store::audit_log::security::{self, Action, Event};
+use url::{Position, Url};
 
 /// An error of a subcommand, shown to the operator as one line.
 pub(crate) type CliError = Box<dyn std::error::Error>;
@@ -27,6 +32,44 @@ pub(crate) fn open_existing(config: &Config) -> Result<Db, CliError> {
     let db = Db::open(&config.database)?;
     app::prepare_schema(config, db::migrate_unless_served)?;
     Ok(db)
+}
+
+/// Records a security event in the tenant's audit log. Call it straight after the change, before
+/// anything else can fail. `subject` and `detail` must hold no secret.
+pub(crate) fn audit(
+    db: &mut Db,
+    tenant: &TenantId,
+    action: Action,
+    subject: &str,
+    detail: &str,
+) -> Result<(), CliError> {
+    let event = Event::of_command_line(tenant, action, subject, detail);
+    Ok(security::record(db, &event)?)
+}
+
+/// Where a connection leads, for the audit log: `odoo at erp.example, secret in ORDERS_SECRET_ODOO`.
+/// Of the URL only the host and the port are shown, because its other parts may hold a secret.
+pub(crate) fn describe_remote(
+    kind: &str,
+    url: Option<&str>,
+    secret_name: Option<&str>,
+    allow_private: bool,
+) -> String {
+    let mut phrases = vec![match url.map(Url::parse) {
+        Some(Ok(url)) => {
+            let host = &url[Position::BeforeHost..Position::AfterPort];
+            format!("{kind} at {host}")
+        }
+        _ => kind.to_owned(),
+    }];
+
+    if let Some(name) = secret_name {
+        phrases.push(format!("secret in {name}"));
+    }
+    if allow_private {
+        phrases.push("private addresses allowed".to_owned());
+    }
+    phrases.join(", ")
 }
 
 /// Prints a line of a report. If the reader has gone, as after `| head -1`, the command must still
@@ -51,4 +94,34 @@ pub(crate) fn printable(text: &str) -> String {
             }
         })
         .collect()
+}
+
+/// Prints which options a command has removed, and which it has added.
+fn print_changes<T: Display + PartialEq>(before: &[T], after: &[T]) {
+    for option in before.iter().filter(|option| !after.contains(option)) {
+        report(format!("removed: {option}"));
+    }
+    for option in after.iter().filter(|option| !before.contains(option)) {
+        report(format!("added: {option}"));
+    }
+}
+
+/// A printable value, in quotes if a shell would otherwise split or expand it.
+fn as_shell_word(text: &str) -> String {
+    let is_plain = text
+        .chars()
+        .all(|character| character.is_alphanumeric() || "%+,-./:=@_".contains(character));
+    if is_plain && !text.is_empty() {
+        return text.to_owned();
+    }
+
+    format!("'{}'", printable(text).replace('\'', r"'\''"))
+}
+
+/// A printable URL. Its query is hidden, because some receivers take a token there.
+fn without_query(url: &str) -> String {
+    match url.split_once('?') {
+        Some((address, _)) => as_shell_word(&format!("{address}?[hidden]")),
+        None => as_shell_word(url),
+    }
 }

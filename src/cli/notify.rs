@@ -7,13 +7,14 @@ use order_service::config::{Config, SECRET_PREFIX};
 use order_service::db::{self, Db, Pools};
 use order_service::id::TenantId;
 use order_service::store::api_key;
+use order_service::store::audit_log::security::Action;
 use order_service::store::connection::{self, Destination};
 use order_service::workers::notify::Notifier;
 use order_service::workers::notify::plan::Notification;
 use order_service::workers::notify::recipients::{self, Channel, Recipient};
 use url::Url;
 
-use super::{CliError, hint, open_existing, printable};
+use super::{CliError, audit, describe_remote, hint, open_existing, printable};
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -24,6 +25,9 @@ pub(crate) enum Command {
         /// The desk's public address, to link to, such as <https://orders.example/desk>.
         #[arg(long, value_name = "URL")]
         desk_url: Option<Url>,
+        /// Allow this webhook a private or loopback address, and plain HTTP.
+        #[arg(long, conflicts_with = "email")]
+        allow_private: bool,
     },
     /// Stop notifying a recipient.
     Remove(RecipientName),
@@ -67,11 +71,19 @@ impl Address {
 pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
     let mut db = open_existing(config)?;
     match command {
-        Command::Add { name, desk_url } => add(config, &mut db, &name, desk_url.map(String::from))?,
+        Command::Add {
+            name,
+            desk_url,
+            allow_private,
+        } => {
+            let desk_url = desk_url.map(String::from);
+            add(config, &mut db, &name, desk_url, allow_private)?;
+        }
         Command::Remove(RecipientName { tenant, address }) => {
             if !recipients::remove(&mut db, &tenant, address.get().1)? {
                 return Err("there is no such recipient; 'notify list' shows them".into());
             }
+            record_in_audit_log(&mut db, &tenant, &format!("removed {}", address.get().1))?;
         }
         Command::List => {
             for tenant_id in api_key::tenants(&mut db)? {
@@ -92,11 +104,17 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
     Ok(())
 }
 
+fn record_in_audit_log(db: &mut Db, tenant: &TenantId, detail: &str) -> Result<(), CliError> {
+    let subject = "Notifications";
+    audit(db, tenant, Action::ConnectionChanged, subject, detail)
+}
+
 fn add(
     config: &Config,
     db: &mut Db,
     name: &RecipientName,
     desk_url: Option<String>,
+    allow_private: bool,
 ) -> Result<(), CliError> {
     let tenant = &name.tenant;
     let (channel, address) = name.address.get();
@@ -112,6 +130,7 @@ fn add(
         tenant_id: tenant.clone(),
         address: address.to_owned(),
         channel,
+        allow_private,
         desk_url,
         announced: String::new(),
         sent_at: None,
@@ -141,7 +160,12 @@ fn add(
         )
     })?;
 
-    recipients::add(db, tenant, channel, address, recipient.desk_url.as_deref())?;
+    let desk_url = recipient.desk_url.as_deref();
+    recipients::add(db, tenant, channel, address, desk_url, allow_private)?;
+    let added = format!("added {address}");
+    let detail = describe_remote(&added, None, None, recipient.allow_private);
+    record_in_audit_log(db, tenant, &detail)?;
+
     hint("Added, and a test notification was sent.");
     if channel == Channel::Webhook {
         hint(format!(

@@ -5,20 +5,24 @@ use std::io::{Write, stdout};
 use chrono::{NaiveDate, NaiveTime};
 use clap::{Args, Subcommand};
 use connector::erp::webhook::ShopWebhook;
-use connector::shop::ShopConnector;
+use connector::shop::{KEY_IN_URL, ShopConnector};
 use order_service::config::{Config, SECRET_PREFIX};
 use order_service::connectors;
 use order_service::db::{self, Db};
 use order_service::id::TenantId;
+use order_service::issues::health::ConnectionId;
 use order_service::store::api_key;
+use order_service::store::audit_log::security::Action;
 use order_service::store::connection::{Connection, Destination, NO_ERP};
 use order_service::store::shop::{self, Shop, events, snapshots};
 use order_service::workers::inbox::{ShopApis, save_shop};
 use serde_json::{Value, json};
 
-use super::{CliError, connection, hint, open_existing, printable};
+use super::{CliError, audit, connection, describe_remote, hint, open_existing, printable};
 
+mod change;
 mod connect;
+mod unread_fields;
 
 use connect::base_url;
 
@@ -32,7 +36,12 @@ pub(crate) enum Command {
     /// Notify a shop from now on of shipments and of cancellations made in the ERP.
     #[command(alias = "tell")]
     Notify(Notify),
-    /// Show a shop's status: its secret, its last event, and whether its API responds.
+    /// Print a shop's options and settings, one in each line. Secrets are not shown.
+    Show(ShopName),
+    /// Change or remove some of a shop's settings, and keep the others.
+    Change(change::Change),
+    /// Show a shop's status: its secret, its last event, the checkout fields that nothing reads,
+    /// and whether its API responds.
     Check(ShopName),
     /// List the shops: tenant, channel, kind, webhook path and state.
     List,
@@ -70,6 +79,14 @@ pub(crate) struct Set {
     /// `ORDERS_SECRET_`.
     #[arg(long, value_name = "NAME", requires = "url")]
     api_key_env: Option<String>,
+    /// Allow this shop a private or loopback address, and plain HTTP.
+    #[arg(long, requires = "url")]
+    allow_private: bool,
+    /// Send the API key in every URL, for a host that removes the Authorization header. The shop's
+    /// access logs then have the key. This lasts until --key-in-url=false.
+    #[arg(long, requires = "url", value_name = "BOOL", num_args = 0..=1)]
+    #[arg(require_equals = true, default_missing_value = "true")]
+    key_in_url: Option<bool>,
     /// Import orders placed since this date (UTC), such as 2026-12-01. The default is today for a
     /// new shop; a connected shop keeps its date. With --url, prints what will be imported.
     #[arg(long, value_name = "DAY")]
@@ -97,6 +114,13 @@ pub(crate) struct Notify {
     /// webhook secret; its name begins with `ORDERS_SECRET_`.
     #[arg(long, value_name = "NAME", requires = "url")]
     secret_env: Option<String>,
+    /// Allow this shop a private or loopback address, and plain HTTP.
+    #[arg(long, requires = "url")]
+    allow_private: bool,
+    /// woocommerce: send the API key in every URL, for a host that removes the Authorization
+    /// header. The shop's access logs then have the key.
+    #[arg(long)]
+    key_in_url: bool,
     /// woocommerce: the first words of the note to the customer, in the shop's language. Default:
     /// Shipped.
     #[arg(long, value_name = "WORDS")]
@@ -120,6 +144,8 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
         Command::Connect(args) => connect::run(config, &mut db, &args)?,
         Command::Set(args) => set(config, &mut db, &args)?,
         Command::Notify(args) => notify(config, &mut db, args)?,
+        Command::Show(shop_name) => change::show(&mut db, &shop_name)?,
+        Command::Change(args) => change::run(&mut db, &args)?,
         Command::Check(shop_name) => {
             let outbound = order_service::store::connection::find(
                 &mut db,
@@ -166,10 +192,12 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
                 &known.channel,
                 known.paused_at.or(Some(now)),
             )?;
+            record_in_audit_log(&mut db, &known, "paused")?;
         }
         Command::Resume(shop_name) => {
             let known = find(&mut db, &shop_name)?;
             shop::set_paused(&mut db, &known.tenant_id, &known.channel, None)?;
+            record_in_audit_log(&mut db, &known, "resumed")?;
         }
     }
     Ok(())
@@ -192,6 +220,8 @@ fn notify(config: &Config, db: &mut Db, args: Notify) -> Result<(), CliError> {
         kind,
         url,
         secret_env: secret_name,
+        allow_private,
+        key_in_url,
         note,
         unknown_outcome,
         rejections,
@@ -202,6 +232,10 @@ fn notify(config: &Config, db: &mut Db, args: Notify) -> Result<(), CliError> {
         (
             "unknown-outcome",
             unknown_outcome.is_some() && kind != "webhook",
+        ),
+        (
+            "key-in-url",
+            key_in_url && connectors::shop(&kind).is_none(),
         ),
         ("rejections", rejections && kind != "webhook"),
     ];
@@ -219,6 +253,9 @@ fn notify(config: &Config, db: &mut Db, args: Notify) -> Result<(), CliError> {
     if rejections {
         options[ShopWebhook::REJECTIONS] = json!(true);
     }
+    if key_in_url {
+        options[KEY_IN_URL] = json!(true);
+    }
 
     let bare = Connection::new(&shop_name.tenant, destination(&shop_name)?, &kind);
     connection::set(
@@ -227,6 +264,7 @@ fn notify(config: &Config, db: &mut Db, args: Notify) -> Result<(), CliError> {
         &Connection {
             url,
             secret_name,
+            allow_private,
             options: options.to_string(),
             ..bare
         },
@@ -290,6 +328,7 @@ fn prepare(
     }
     let connector = connectors::shop(&args.kind).ok_or("there is no connector of this --kind")?;
     let (settings, since) = settings(db, connector, args, known.as_ref())?;
+    let settings = with_key_in_url(settings, args.key_in_url, known.as_ref())?;
     if args.from.is_none()
         && known
             .as_ref()
@@ -315,6 +354,7 @@ fn prepare(
         secret_env: secret_name,
         url,
         api_key_env: api_key_name,
+        allow_private,
         ..
     } = args.clone();
     let page_size = shop::MAX_PAGE;
@@ -336,6 +376,7 @@ fn prepare(
     let shop = Shop {
         secret_name,
         url,
+        allow_private,
         api_key_name,
         settings,
         seen_until,
@@ -362,7 +403,20 @@ fn save(db: &mut Db, shop: &Shop, from: Option<NaiveDate>) -> Result<(), CliErro
     if from.is_some() && shop.url.is_some() {
         snapshots::delete_skipped(db, shop)?;
     }
-    Ok(save_shop(db, shop.clone())?)
+    save_shop(db, shop.clone())?;
+
+    let detail = describe_remote(
+        &shop.kind,
+        shop.url.as_deref(),
+        Some(shop.secret_variable()),
+        shop.allow_private,
+    );
+    record_in_audit_log(db, shop, &detail)
+}
+
+fn record_in_audit_log(db: &mut Db, shop: &Shop, detail: &str) -> Result<(), CliError> {
+    let id = ConnectionId::Import(shop.channel.clone()).to_string();
+    audit(db, &shop.tenant_id, Action::ConnectionChanged, &id, detail)
 }
 
 /// The shop's settings, and the date from which orders are imported: the requested one, else the
@@ -388,6 +442,30 @@ fn settings(
     let mut settings: Value = serde_json::from_str(&args.settings)?;
     settings["since"] = since.to_string().into();
     Ok((settings.to_string(), Some(since)))
+}
+
+/// Makes the settings say whether the API key goes into URLs: as the option says, else as they say
+/// themselves, else as before. New settings must not cut off a shop that needs it.
+fn with_key_in_url(
+    settings: String,
+    option: Option<bool>,
+    known: Option<&Shop>,
+) -> Result<String, CliError> {
+    let mut parsed: Value = serde_json::from_str(&settings)?;
+    let stated = parsed[KEY_IN_URL].as_bool();
+
+    let was_in_url = known.is_some_and(has_key_in_url);
+    let is_in_url = option.or(stated).unwrap_or(was_in_url);
+    if is_in_url == stated.unwrap_or(false) {
+        return Ok(settings);
+    }
+
+    parsed[KEY_IN_URL] = is_in_url.into();
+    Ok(parsed.to_string())
+}
+
+fn has_key_in_url(shop: &Shop) -> bool {
+    serde_json::from_str::<Value>(&shop.settings).is_ok_and(|settings| settings[KEY_IN_URL] == true)
 }
 
 fn print_import_preview(config: &Config, shop: &Shop, from: NaiveDate) -> Result<(), CliError> {
@@ -427,6 +505,13 @@ fn check(config: &Config, db: &mut Db, shop: &Shop) -> Result<(), CliError> {
             db::rfc3339(last)
         )?,
         None => writeln!(stdout(), "no event received yet")?,
+    }
+    unread_fields::print(db, shop)?;
+    if has_key_in_url(shop) {
+        writeln!(
+            stdout(),
+            "the API key is sent in every URL, so the shop's access logs have it"
+        )?;
     }
     if shop.url.is_none() {
         writeln!(stdout(), "not polled for changes: 'shop set' had no --url")?;

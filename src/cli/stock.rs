@@ -7,13 +7,15 @@ use order_service::commands::Service;
 use order_service::config::Config;
 use order_service::db::{self, Db, Pools};
 use order_service::id::TenantId;
+use order_service::issues::health::ConnectionId;
 use order_service::store::api_key;
+use order_service::store::audit_log::security::Action;
 use order_service::store::shop::stock_syncs::{self, StockSync};
 use order_service::store::shop::{self, Shop};
 use order_service::workers::stock_sync::plan::{StockChange, StockPlan};
 use order_service::workers::stock_sync::{self, StockSyncer};
 
-use super::{CliError, hint, open_existing, printable};
+use super::{CliError, audit, hint, open_existing, printable};
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -62,36 +64,47 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
         Command::Enable(Settings { name, buffer }) => {
             find_shop(&mut db, &name)?;
             stock_syncs::enable(&mut db, &name.tenant, name.channel(), buffer)?;
+            record_in_audit_log(&mut db, &name, &format!("enabled with buffer {buffer}"))?;
             hint("Enabled. The running service does the rounds; 'stock status' shows the result.");
         }
         Command::Disable(name) => {
             if !stock_sync::disable(&mut db, &name.tenant, name.channel())? {
                 return Err("this sync is not enabled; 'stock status' lists those that are".into());
             }
+            record_in_audit_log(&mut db, &name, "disabled")?;
         }
         Command::Status => {
-            for StockSync {
-                tenant_id,
-                channel,
-                buffer,
-                synced_at,
-                error,
-                paused_at,
-                ..
-            } in stock_syncs::all(&mut db)?
-            {
-                let synced = synced_at.map_or_else(|| "never".to_owned(), db::rfc3339);
-                let paused =
-                    paused_at.map(|at| format!("paused at the desk since {}", db::rfc3339(at)));
-                let error = printable(&paused.or(error).unwrap_or_default());
-                writeln!(
-                    stdout(),
-                    "{tenant_id}\t{channel}\tbuffer {buffer}\tsynced {synced}\t{error}"
-                )?;
+            for sync in stock_syncs::all(&mut db)? {
+                if sync.stock_enabled {
+                    print_status(&sync, &format!("buffer {}", sync.buffer))?;
+                }
             }
         }
     }
     Ok(())
+}
+
+/// Prints one line about a sync, with the `setting` of its stock or of its prices.
+pub(super) fn print_status(sync: &StockSync, setting: &str) -> Result<(), CliError> {
+    let synced = sync
+        .synced_at
+        .map_or_else(|| "never".to_owned(), db::rfc3339);
+    let problem = match sync.paused_at {
+        Some(at) => format!("paused at the desk since {}", db::rfc3339(at)),
+        None => printable(sync.error.as_deref().unwrap_or_default()),
+    };
+
+    let (tenant_id, channel) = (&sync.tenant_id, &sync.channel);
+    writeln!(
+        stdout(),
+        "{tenant_id}\t{channel}\t{setting}\tsynced {synced}\t{problem}"
+    )?;
+    Ok(())
+}
+
+fn record_in_audit_log(db: &mut Db, name: &SyncName, detail: &str) -> Result<(), CliError> {
+    let id = ConnectionId::Stock(name.channel().to_owned()).to_string();
+    audit(db, &name.tenant, Action::ConnectionChanged, &id, detail)
 }
 
 /// The shop that a sync names, if it names one.
@@ -105,6 +118,15 @@ fn find_shop(
     let Some(channel) = channel else {
         return Ok(None);
     };
+    shop_with_api(db, tenant, channel).map(Some)
+}
+
+/// A shop whose API the service can use.
+pub(super) fn shop_with_api(
+    db: &mut Db,
+    tenant: &TenantId,
+    channel: &str,
+) -> Result<Shop, CliError> {
     let shop = shop::find(db, tenant, channel)?;
     let shop = shop.ok_or_else(|| {
         format!("tenant '{tenant}' has no shop '{channel}'; 'shop list' shows them")
@@ -114,16 +136,28 @@ fn find_shop(
             "the sync needs the shop's API: give 'shop set' --url and --api-key-env".into(),
         );
     }
-    Ok(Some(shop))
+    Ok(shop)
+}
+
+/// A syncer for a preview.
+pub(super) fn syncer(config: &Config) -> Result<StockSyncer, CliError> {
+    let pools = Pools::single(&config.database, config.pool_timeout)?;
+    let service = Service::for_workers(config, &pools);
+    Ok(StockSyncer::new(config, &pools, service))
+}
+
+pub(super) fn show_shop_progress(count: usize) {
+    hint(format!("Read {count} products from the shop"));
+}
+
+pub(super) fn show_erp_progress(count: usize) {
+    hint(format!("Read {count} products from the ERP"));
 }
 
 fn preview(config: &Config, shop: &Shop, buffer: i32) -> Result<StockPlan, CliError> {
-    let pools = Pools::single(&config.database, config.pool_timeout)?;
-    let syncer = StockSyncer::new(config, &pools, Service::for_workers(config, &pools));
-    let of_shop = |count: usize| hint(format!("Read {count} products from the shop"));
-    let of_erp = |count: usize| hint(format!("Read {count} products from the ERP"));
-    let plan =
-        actix_web::rt::System::new().block_on(syncer.preview(shop, buffer, &of_shop, &of_erp));
+    let syncer = syncer(config)?;
+    let preview = syncer.preview(shop, buffer, &show_shop_progress, &show_erp_progress);
+    let plan = actix_web::rt::System::new().block_on(preview);
     Ok(plan.map_err(|error| printable(&error.to_string()))?)
 }
 

@@ -175,8 +175,10 @@ impl ResolveIssue {
         let answer = self.resolution.answer.ok_or_else(no_such_question)?;
         let subject = self.resolution.subject.as_deref();
 
-        let order_id = issues::order_of(tx.db, tenant_id, &self.issue_id)?;
-        let order = lock_order(tx, &order_id.ok_or_else(no_such_question)?)?;
+        let Some(order_id) = issues::order_of(tx.db, tenant_id, &self.issue_id)? else {
+            return self.answer_about_shop(tx, answer);
+        };
+        let order = lock_order(tx, &order_id)?;
         let question = issues::open_question(tx.db, tenant_id, &self.issue_id, answer, subject)?
             .ok_or_else(no_such_question)?;
 
@@ -207,6 +209,34 @@ impl ResolveIssue {
             id: self.issue_id,
             order_id: Some(order.order_id),
             has_message,
+        })
+    }
+
+    /// Closes a question about a shop as a whole. The work that has asked it finds the answer when
+    /// it runs next.
+    fn answer_about_shop(
+        self,
+        tx: &mut Tx<'_>,
+        answer: Answer,
+    ) -> Result<CommandOutput, CommandError> {
+        let request = tx.request;
+        let tenant_id = &request.tenant_id;
+        let retention = request.retention.key_retention;
+        if !issues::answer_about_shop(tx.db, tenant_id, &self.issue_id, answer, retention)? {
+            return Err(no_such_question().into());
+        }
+
+        let reason = self.resolution.reason.as_deref();
+        audit(tx, "answer", &self.issue_id, Some(answer.label()), reason)?;
+
+        Ok(CommandOutput {
+            status: 200,
+            state: "done",
+            id_field: DELIVERY_ID,
+            path: "/v1/stuck".to_owned(),
+            id: self.issue_id,
+            order_id: None,
+            has_message: false,
         })
     }
 }

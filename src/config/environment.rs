@@ -60,15 +60,25 @@ pub(super) fn read_secret_files(
                 target.escape_debug()
             )));
         }
+
+        // The value may be the secret itself, by mistake. Only a database URL can be told from a
+        // path, because any text can be a connection's secret.
+        let is_surely_a_path = target == "DATABASE_URL" && !path.contains([':', '=']);
+        let shown_path = if is_surely_a_path {
+            format!(": {}", path.escape_debug())
+        } else {
+            String::new()
+        };
+
         let content = fs::read_to_string(path).map_err(|cause| {
             error(format!(
-                "names a file that cannot be read ({})",
+                "names a file that cannot be read ({}){shown_path}",
                 cause.kind()
             ))
         })?;
         let value = content.trim_end_matches(['\r', '\n']);
         if value.is_empty() {
-            return Err(error("names an empty file".to_owned()));
+            return Err(error(format!("names an empty file{shown_path}")));
         }
         variables.insert(target.to_owned(), value.to_owned());
     }

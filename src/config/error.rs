@@ -42,7 +42,7 @@ pub enum ConfigError {
     SecretFile {
         /// The environment variable to correct.
         name: String,
-        /// What is wrong. Never quotes the value, which may be the secret itself by mistake.
+        /// What is wrong. Never quotes a value that may be the secret itself by mistake.
         problem: String,
     },
     /// The file `.env` cannot be used.

@@ -26,6 +26,7 @@ pub use database::DatabaseUrl;
 pub use environment::{log_format, reject_unknown};
 pub use error::ConfigError;
 pub use example::env_example;
+pub use parse::is_safe_for_secrets;
 
 use parse::{address, boolean, duration, integer, keyword_or};
 
@@ -150,8 +151,8 @@ pub struct Config {
     #[arg(env = "ORDERS_SHOP_INTERVAL", default_value = "5m", value_parser = duration("5s", "5m"))]
     pub shop_interval: Duration,
 
-    /// The pause between two rounds of the stock sync of a shop. A round costs the shop one request
-    /// for every 100 products, and two for every 50 changes.
+    /// The pause between two rounds that sync a shop's stock and prices. A round costs the shop one
+    /// request for every 100 products, and two for every 50 changes.
     #[arg(env = "ORDERS_STOCK_INTERVAL", default_value = "2m", value_parser = duration("1s", "15m"))]
     pub stock_interval: Duration,
 
@@ -176,8 +177,9 @@ pub struct Config {
     #[arg(env = "ORDERS_ERP_SETTLE", default_value = "120s", value_parser = duration("0s", "1d"))]
     pub erp_settle: Duration,
 
-    /// Whether connections may use private or loopback addresses and unencrypted protocols. Anyone
-    /// who can configure a connection can then make the service call any address it can reach.
+    /// Whether every connection of every tenant may use private or loopback addresses and
+    /// unencrypted protocols. Prefer the option `--allow-private`, which permits that for one
+    /// connection.
     #[arg(env = "ORDERS_ERP_ALLOW_PRIVATE", default_value = "off", value_parser = boolean, action = ArgAction::Set)]
     pub erp_allow_private: bool,
 
@@ -195,6 +197,22 @@ pub struct Config {
     /// reported together.
     #[arg(env = "ORDERS_NOTIFY_INTERVAL", default_value = "15m", value_parser = duration("1s", "1d"))]
     pub notify_interval: Duration,
+
+    /// The OpenID Connect provider through which people sign in, exactly as it names itself, such
+    /// as `https://accounts.google.com`. Put the client secret into `ORDERS_SECRET_OIDC`, and grant
+    /// access with `order-service person add`. See `docs/guides/single-sign-on.md`.
+    #[arg(help_heading = "Sign-in at the desk")]
+    #[arg(env = "ORDERS_OIDC_ISSUER", default_value = "", value_parser = keyword_or("", parse::issuer))]
+    pub oidc_issuer: OrKeyword<String>,
+
+    /// The client id under which the desk is registered with that provider.
+    #[arg(env = "ORDERS_OIDC_CLIENT_ID", default_value = "")]
+    pub oidc_client_id: String,
+
+    /// Whether an operator may sign in with an API key. Switching it off ends those sessions, and
+    /// does not affect the API.
+    #[arg(env = "ORDERS_KEY_SIGN_IN", default_value = "on", value_parser = boolean, action = ArgAction::Set)]
+    pub key_sign_in: bool,
 
     /// Whether the first start on an empty database creates the tenant `demo` and prints its API
     /// keys. `auto` does so only with SQLite and only on a terminal.
@@ -337,6 +355,11 @@ impl Config {
 
     /// Checks the constraints between settings.
     fn validate(&self) -> Result<(), ConfigError> {
+        if self.oidc_issuer.is_some() && self.oidc_client_id.is_empty() {
+            let expected = "the desk's client id, because ORDERS_OIDC_ISSUER is set";
+            return Err(ConfigError::invalid("ORDERS_OIDC_CLIENT_ID", "", expected));
+        }
+
         let minimums = [
             (
                 "ORDERS_KEY_MEMORY",

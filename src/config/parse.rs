@@ -6,6 +6,8 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::str::FromStr;
 use std::time::Duration;
 
+use url::{Host, Url};
+
 use super::{CorsOrigins, DatabaseUrl, LogFormat, cores};
 
 /// A function that clap accepts as a `value_parser`.
@@ -93,6 +95,26 @@ pub(super) fn cors_origins(text: &str) -> Result<CorsOrigins, String> {
     let expected =
         "'*' for all, comma-separated origins such as https://shop.example, or '' for none";
     CorsOrigins::parse(text).ok_or_else(|| expected.to_owned())
+}
+
+/// Keeps the text as it is, because the provider's tokens must name exactly this issuer.
+pub(super) fn issuer(text: &str) -> Result<String, String> {
+    if !Url::parse(text).is_ok_and(|url| is_safe_for_secrets(&url)) {
+        return Err("a URL that begins with https:// (on localhost also http://)".to_owned());
+    }
+    Ok(text.to_owned())
+}
+
+/// Whether a request to `url` is encrypted, or does not leave this machine.
+#[must_use]
+pub fn is_safe_for_secrets(url: &Url) -> bool {
+    let is_local = match url.host() {
+        Some(Host::Domain(name)) => name == "localhost",
+        Some(Host::Ipv4(address)) => address.is_loopback(),
+        Some(Host::Ipv6(address)) => address.is_loopback(),
+        None => false,
+    };
+    url.scheme() == "https" || (url.scheme() == "http" && is_local)
 }
 
 /// Requires a level in every directive. `env_logger` would read a typo such as `warning` as a

@@ -2,17 +2,29 @@
 //!
 //! All rows of a tenant live on one worker. `docs/scale.md` explains when Citus is worth it.
 
+use std::collections::BTreeMap;
+
 use diesel::connection::SimpleConnection;
 use diesel::prelude::*;
 use diesel::sql_query;
-use diesel::sql_types::Text;
+use diesel::sql_types::{Array, Integer, Text};
+
+use super::{Db, DbError};
+use crate::id::TenantId;
 
 /// Lets one transaction distribute or alter tables that reference each other. Harmless without
 /// Citus.
 pub(super) const SEQUENTIAL_MODE: &str = "SET LOCAL citus.multi_shard_modify_mode = 'sequential'";
 
 /// Small tables that are read before the tenant is known. Every node gets a full copy.
-const REFERENCE_TABLES: [&str; 5] = ["tenants", "clients", "api_keys", "desk_sessions", "shops"];
+const REFERENCE_TABLES: [&str; 6] = [
+    "tenants",
+    "clients",
+    "api_keys",
+    "desk_sessions",
+    "people",
+    "shops",
+];
 
 /// Selects one undistributed table, preferring those that reference no other undistributed table.
 /// Creation order is no guide, because a restore creates tables alphabetically.
@@ -29,6 +41,43 @@ const WITH_LOCAL_ROWS: &str = "is_distributed AND pg_relation_size(oid) > 0";
 struct Table {
     #[diesel(sql_type = Text)]
     name: String,
+}
+
+/// Where a tenant's rows are.
+#[derive(QueryableByName)]
+struct Placement {
+    #[diesel(sql_type = Text)]
+    tenant_id: TenantId,
+    /// Citus's number for a worker together with its standbys.
+    #[diesel(sql_type = Integer)]
+    worker: i32,
+}
+
+/// Groups tenants by the worker that has their rows. It queries only the coordinator, and so works
+/// while a worker is down. Without Citus, all tenants are one group.
+pub fn group_by_citus_worker(
+    db: &mut Db,
+    tenants: &[TenantId],
+) -> Result<Vec<Vec<TenantId>>, DbError> {
+    let Db::Citus(postgres) = db else {
+        return Ok(vec![tenants.to_vec()]);
+    };
+
+    // All distributed tables are colocated with `orders`.
+    let placements: Vec<Placement> = sql_query(
+        "SELECT tenant_id, groupid AS worker \
+         FROM unnest($1) AS tenant_id, \
+             get_shard_id_for_distribution_column('orders', tenant_id) AS shard \
+         JOIN pg_dist_placement ON shardid = shard",
+    )
+    .bind::<Array<Text>, _>(tenants)
+    .load(postgres.connection())?;
+
+    let mut groups: BTreeMap<i32, Vec<TenantId>> = BTreeMap::new();
+    for Placement { tenant_id, worker } in placements {
+        groups.entry(worker).or_default().push(tenant_id);
+    }
+    Ok(groups.into_values().collect())
 }
 
 /// Configures a new connection to the coordinator.

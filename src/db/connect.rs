@@ -94,7 +94,15 @@ impl Db {
         if let DatabaseUrl::Sqlite(path) = url {
             sqlite::create_if_missing(path)?;
         }
-        Db::connect(url).map_err(|error| OpenError::Connect(one_line(&error.to_string())))
+
+        Db::connect(url).map_err(|error| {
+            if let DatabaseUrl::Sqlite(path) = url
+                && let Some(denied) = sqlite::first_denied(path)
+            {
+                return OpenError::NoPermission(denied);
+            }
+            OpenError::Connect(one_line(&error.to_string()))
+        })
     }
 
     /// Opens and configures a connection.

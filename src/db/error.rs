@@ -161,6 +161,12 @@ pub enum OpenError {
     /// The lock file next to the SQLite file cannot be created or locked.
     #[error("DATABASE_URL: cannot lock {0:?}: {1}")]
     Lock(PathBuf, io::Error),
+    /// This process's user cannot use a SQLite file, or the directory of that file.
+    #[error(
+        "DATABASE_URL: this user has no permission to read and write {0:?}; make it the owner of the database's \
+         directory and files, and run every command as that user"
+    )]
+    NoPermission(PathBuf),
     /// The SQLite file is write-protected.
     #[error(
         "DATABASE_URL: {0:?} can only be read; give this user write access to it and its -wal and -shm files"

@@ -42,6 +42,18 @@ diesel::table! {
 }
 
 diesel::table! {
+    people (tenant_id, name) {
+        tenant_id -> Text,
+        name -> Text,
+        role -> Text,
+        issuer -> Text,
+        email -> Nullable<Text>,
+        subject -> Nullable<Text>,
+        key_hash -> Text,
+    }
+}
+
+diesel::table! {
     claims (tenant_id, client_id, command, idempotency_key) {
         tenant_id -> Text,
         client_id -> Text,
@@ -233,6 +245,7 @@ diesel::table! {
         paused_at -> Nullable<Timestamp>,
         last_error -> Nullable<Text>,
         last_error_at -> Nullable<Timestamp>,
+        allow_private -> Bool,
     }
 }
 
@@ -275,6 +288,8 @@ diesel::table! {
         lost_responses -> BigInt,
         unverified -> Text,
         paused_at -> Nullable<Timestamp>,
+        prices_enabled -> Bool,
+        price_limit -> Integer,
     }
 }
 
@@ -387,6 +402,7 @@ diesel::table! {
         compared_until -> Nullable<Timestamp>,
         webhook_disabled -> Bool,
         reading_changed_at -> Nullable<Timestamp>,
+        allow_private -> Bool,
     }
 }
 
@@ -448,10 +464,11 @@ diesel::table! {
         next_check_at -> Timestamp,
         sent_at -> Nullable<Timestamp>,
         error -> Nullable<Text>,
+        allow_private -> Bool,
     }
 }
 
-diesel::allow_tables_to_appear_in_same_query!(tenants, clients, api_keys, desk_sessions);
+diesel::allow_tables_to_appear_in_same_query!(tenants, clients, api_keys, desk_sessions, people);
 diesel::allow_tables_to_appear_in_same_query!(orders, inbox_events, shop_orders, issues);
 diesel::allow_tables_to_appear_in_same_query!(api_keys, connections, claims, operations);
 diesel::allow_tables_to_appear_in_same_query!(orders, order_lines, outbox);

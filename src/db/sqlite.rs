@@ -115,6 +115,20 @@ pub(super) fn is_write_protected(path: &Path) -> bool {
     })
 }
 
+/// The first of the database's files that this user may not read and write, or else the directory
+/// if this user may not create files in it. SQLite's own errors name neither the path nor the cause.
+pub(super) fn first_denied(path: &Path) -> Option<PathBuf> {
+    let path = std::path::absolute(resolve_symlinks(path)).ok()?;
+    let files = FILE_SUFFIXES.map(|suffix| with_suffix(&path, suffix));
+    let directory = path.parent().map(Path::to_owned);
+
+    let needed = Access::READ_OK | Access::WRITE_OK;
+    files
+        .into_iter()
+        .chain(directory)
+        .find(|path| accessat(CWD, path, needed, AtFlags::EACCESS) == Err(Errno::ACCESS))
+}
+
 /// Rejects a write unless the volume has space for it and for a checkpoint, which can grow the
 /// database by the size of the WAL. A WAL that had filled the disk could never be emptied.
 pub(super) fn require_checkpoint_space(wal: &Path) -> Result<(), DbError> {

@@ -1,4 +1,4 @@
-//! `/desk/journal`: the audit log of operator decisions.
+//! `/desk/journal`: the audit log of operator decisions and security events.
 
 use actix_web::HttpResponse;
 use askama::Template;
@@ -12,6 +12,8 @@ use crate::db::Cursor;
 use crate::id::OrderId;
 use crate::issues::health::ConnectionId;
 use crate::problem::Problem;
+use crate::store::audit_log::Decision;
+use crate::store::audit_log::security::{self, Action};
 use crate::store::order::excerpt;
 
 /// The decisions that store an amount or an answer where others store the ERP's number.
@@ -22,6 +24,9 @@ const DECISIONS_WITH_VALUE: [&str; 5] = [
     "record return",
     "answer",
 ];
+
+/// How many characters of a filter the entry of an export keeps: the length of a channel.
+const MAX_FILTER: usize = 64;
 
 /// Entries per page.
 const LIMIT: i64 = 100;
@@ -65,7 +70,7 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
             Ok((decided, orders, shop_orders, next))
         })
         .await?;
-    let row = |(made, about): Decided| Row {
+    let decision_row = |(made, about): Decided| Row {
         at: DisplayTime(made.at),
         subject: setting(&made.decision, &about)
             .or_else(|| shop_orders.get(&about).cloned())
@@ -82,12 +87,94 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
         why: made.reason.unwrap_or_default(),
         order: orders.get(about.as_str()).cloned(),
     };
-    let decisions = decided.into_iter().map(row).collect();
+    let decisions = decided
+        .into_iter()
+        .map(|(made, about)| match Action::from_text(&made.decision) {
+            Some(action) if about == security::TARGET => security_row(action, made),
+            _ => decision_row((made, about)),
+        })
+        .collect();
     Ok(html(&Page {
         layout,
         decisions,
         next: next.as_ref().map(Cursor::encode),
     }))
+}
+
+fn security_row(action: Action, made: Decision) -> Row {
+    let subject = made.erp_reference.unwrap_or_default();
+    let (what, subject) = match action {
+        Action::SignedIn => ("signed in", subject),
+        Action::Exported => ("exported", subject),
+        Action::KeyAdded => ("key added", format!("Client {subject}")),
+        Action::KeyRevoked => ("key revoked", format!("Client {subject}")),
+        Action::PersonAdded => ("access granted", format!("Person {subject}")),
+        Action::PersonRemoved => ("access removed", format!("Person {subject}")),
+        Action::ConnectionChanged => {
+            let label = ConnectionId::from_text(&subject).map(|connection| connection.label());
+            ("connection changed", label.unwrap_or(subject))
+        }
+    };
+
+    Row {
+        at: DisplayTime(made.at),
+        who: made.client_id,
+        what: what.to_owned(),
+        why: made.reason.unwrap_or_default(),
+        order: None,
+        subject,
+    }
+}
+
+/// Records that the operator is about to download `file`. No entry means no file. `filters` are the
+/// names of the query's fields that select its rows.
+pub async fn record_export(
+    context: &DeskContext,
+    file: &'static str,
+    filters: &[&str],
+) -> Result<(), Problem> {
+    let who = context.who.client_id.clone();
+    let detail = describe_filters(context, filters);
+    let trace_id = context.trace_id();
+
+    let recorded = context
+        .state
+        .write(&context.who.tenant_id, move |db, tenant_id| {
+            let event = security::Event {
+                tenant_id,
+                who: &who,
+                action: Action::Exported,
+                subject: file,
+                detail: &detail,
+                trace_id: Some(&trace_id),
+            };
+            security::record(db, &event)
+        })
+        .await;
+    recorded.map_err(|error| error.problem(&context.trace_id()))
+}
+
+/// The filters of an export, such as `from 2026-12-01, status cancelled`.
+fn describe_filters(context: &DeskContext, filters: &[&str]) -> String {
+    let mut phrases = Vec::new();
+    for &name in filters {
+        let value: String = context.field(name).chars().take(MAX_FILTER).collect();
+        if value.is_empty() {
+            continue;
+        }
+
+        // A search term often names a customer, and no erasure would find it in the audit log.
+        if name == "q" {
+            phrases.push("a search".to_owned());
+        } else {
+            phrases.push(format!("{name} {value}"));
+        }
+    }
+
+    if phrases.is_empty() {
+        return "no filter".to_owned();
+    }
+    phrases.join(", ")
 }
 
 /// The name of the mapping or connection that a decision is about.

@@ -6,7 +6,7 @@ use model::comparison::DifferenceKind;
 
 use super::queries::{self, Entry};
 use super::request::DeskContext;
-use super::{check, csv, orders};
+use super::{audit_log, check, csv, orders};
 use crate::db::{self, Cursor, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::order::verdicts::{self, Window};
@@ -41,8 +41,11 @@ const BATCH_SIZE: i64 = 100;
 
 /// `GET /desk/differences.csv?from=2027-01-01&to=2027-01-31`.
 pub async fn download(context: DeskContext) -> Result<HttpResponse, Problem> {
+    let window = orders::window(&context)?;
+    audit_log::record_export(&context, "differences.csv", &["from", "to"]).await?;
+
     let begin = Download {
-        window: orders::window(&context)?,
+        window,
         verdicts: VERDICTS,
         context,
     };

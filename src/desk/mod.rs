@@ -36,6 +36,8 @@ mod sign_in;
 mod timeline;
 mod totals;
 
+pub use sign_in::provider::Provider;
+
 /// Allows no external resources, no inline scripts or styles, and no framing.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
@@ -93,6 +95,14 @@ pub fn configure(service: &mut web::ServiceConfig) {
             .route("/journal", request::page(audit_log::show))
             .route("/sign-in", web::get().to(sign_in::show))
             .route("/sign-in", web::post().to(sign_in::sign_in))
+            .route(
+                "/sign-in/provider",
+                web::get().to(sign_in::single_sign_on::begin),
+            )
+            .route(
+                "/sign-in/callback",
+                web::get().to(sign_in::single_sign_on::complete),
+            )
             .route("/sign-out", web::post().to(sign_in::sign_out))
             .route("/assets/{name}", web::get().to(assets::serve))
             .default_service(web::to(request::not_found)),

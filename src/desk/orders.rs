@@ -12,7 +12,7 @@ use super::layout::Layout;
 use super::links::order_path;
 use super::queries::{self, Entry};
 use super::request::{DeskContext, html, redirect};
-use super::{badge, csv};
+use super::{audit_log, badge, csv};
 use crate::api::http::page::parse_timestamp;
 use crate::api::search::{self, Filter, Keys};
 use crate::db::{self, Cursor, Db, DbError};
@@ -224,8 +224,11 @@ impl Criteria {
 
 /// `GET /desk/orders.csv`: streams the newest matching orders, at the pace of the client.
 pub async fn download(context: DeskContext) -> Result<HttpResponse, Problem> {
+    let criteria = Criteria::of(&context)?;
+    audit_log::record_export(&context, "orders.csv", &FILTERS).await?;
+
     let begin = Download {
-        criteria: Criteria::of(&context)?,
+        criteria,
         left: MAX_EXPORT,
         context,
     };

@@ -1,6 +1,7 @@
 //! Request handling for the desk: session cookies, scopes, CSRF protection and HTML responses.
 
 use std::future::Future;
+use std::time::Duration;
 
 use actix_web::http::header::{HOST, LOCATION, ORIGIN, RETRY_AFTER};
 use actix_web::http::uri::Authority;
@@ -23,10 +24,11 @@ use crate::store::api_key::{Principal, session};
 /// The scopes needed to view the desk. Each command checks its own scope in addition.
 const SCOPES: [&str; 2] = ["orders:read", "operations:read"];
 
-/// The session cookie. The `__Host-` prefix restricts it to HTTPS and to this exact host.
-const COOKIE: &str = "__Host-desk";
-/// The session cookie on localhost, which has no HTTPS.
-const LOCAL_COOKIE: &str = "desk";
+/// The cookie that holds the session's token.
+pub const SESSION: Cookie = Cookie {
+    name: "desk",
+    lifetime: session::LIFETIME,
+};
 
 /// The maximum size of a form, in bytes: enough for a whole page of selected issues.
 const MAX_FORM: usize = 64 * 1024;
@@ -236,15 +238,25 @@ pub fn require_view_scopes(who: &Principal) -> Result<(), Problem> {
 }
 
 async fn signed_in(request: &HttpRequest, state: &AppState) -> Result<Option<Principal>, Problem> {
-    let Some(token) = token(request) else {
+    let Some(token) = SESSION.read(request) else {
         return Ok(None);
     };
     let found = state
         .pools
         .reads
-        .run(move |db| session::owner(db, &token))
-        .await;
-    found.map_err(|error| error.problem(TraceId::of(request).as_str()))
+        .run(move |db| session::find(db, &token))
+        .await
+        .map_err(|error| error.problem(TraceId::of(request).as_str()))?;
+    let Some(found) = found else {
+        return Ok(None);
+    };
+
+    // A session counts only while the way in which it began is still offered.
+    let is_still_offered = match &found.issuer {
+        Some(issuer) => state.config.oidc_issuer.as_ref() == Some(issuer),
+        None => state.config.key_sign_in,
+    };
+    Ok(is_still_offered.then_some(found.owner))
 }
 
 /// Checks that a form comes from the same origin, then reads it.
@@ -298,7 +310,7 @@ fn require_same_origin(request: &HttpRequest) -> Result<(), Problem> {
 }
 
 /// The host that the browser requested. Unlike the peer address, it is meaningful behind a proxy.
-fn host(request: &HttpRequest) -> Option<&str> {
+pub fn host(request: &HttpRequest) -> Option<&str> {
     let header = request
         .headers()
         .get(HOST)
@@ -322,35 +334,51 @@ pub fn is_local(request: &HttpRequest) -> bool {
         || name.parse().is_ok_and(is_loopback)
 }
 
-fn cookie_name(request: &HttpRequest) -> &'static str {
-    if is_local(request) {
-        LOCAL_COOKIE
-    } else {
-        COOKIE
+/// A cookie of the desk. Scripts cannot read it, and other sites can send it only with a link.
+pub struct Cookie {
+    /// Its name on localhost, which has no HTTPS.
+    pub name: &'static str,
+    pub lifetime: Duration,
+}
+
+impl Cookie {
+    /// Its value in a request.
+    pub fn read(&self, request: &HttpRequest) -> Option<String> {
+        let cookies = request
+            .headers()
+            .get_all("cookie")
+            .filter_map(|value| value.to_str().ok());
+        let mut pairs = cookies
+            .flat_map(|line| line.split(';'))
+            .filter_map(|pair| pair.trim().split_once('='));
+        let wanted = self.full_name(request);
+        pairs
+            .find(|(name, _)| *name == wanted)
+            .map(|(_, value)| value.to_owned())
     }
-}
 
-/// The session token from the cookie.
-pub fn token(request: &HttpRequest) -> Option<String> {
-    let cookies = request
-        .headers()
-        .get_all("cookie")
-        .filter_map(|value| value.to_str().ok());
-    let mut pairs = cookies
-        .flat_map(|line| line.split(';'))
-        .filter_map(|pair| pair.trim().split_once('='));
-    let wanted = cookie_name(request);
-    pairs
-        .find(|(name, _)| *name == wanted)
-        .map(|(_, value)| value.to_owned())
-}
+    /// The `Set-Cookie` value that stores `value`.
+    pub fn set(&self, request: &HttpRequest, value: &str) -> String {
+        self.header(request, value, self.lifetime)
+    }
 
-/// The `Set-Cookie` value that stores a token, or clears it for `None`.
-pub fn set_cookie(request: &HttpRequest, token: Option<&str>) -> String {
-    let name = cookie_name(request);
-    let secure = if is_local(request) { "" } else { "; Secure" };
-    let (value, age) = token.map_or(("", 0), |token| (token, session::LIFETIME.as_secs()));
-    format!("{name}={value}; Path=/; Max-Age={age}; HttpOnly{secure}; SameSite=Lax")
+    /// The `Set-Cookie` value that deletes it.
+    pub fn clear(&self, request: &HttpRequest) -> String {
+        self.header(request, "", Duration::ZERO)
+    }
+
+    fn header(&self, request: &HttpRequest, value: &str, lifetime: Duration) -> String {
+        let name = self.full_name(request);
+        let secure = if is_local(request) { "" } else { "; Secure" };
+        let age = lifetime.as_secs();
+        format!("{name}={value}; Path=/; Max-Age={age}; HttpOnly{secure}; SameSite=Lax")
+    }
+
+    /// The prefix `__Host-` restricts a cookie to HTTPS and to this exact host.
+    fn full_name(&self, request: &HttpRequest) -> String {
+        let prefix = if is_local(request) { "" } else { "__Host-" };
+        format!("{prefix}{}", self.name)
+    }
 }
 
 /// Returns `path` if it is within the desk, else `/desk`. This prevents open redirects.
@@ -411,10 +439,11 @@ pub fn finish(request: &HttpRequest, result: Result<HttpResponse, Problem>) -> H
         let assets_version = super::assets::VERSION.as_str();
         let mut response = html(&ProblemPage {
             assets_version,
-            title: if problem.code == Code::InvalidRequest {
-                "The form is incomplete or invalid"
-            } else {
-                entry.title
+            title: match problem.code {
+                Code::InvalidRequest => "The form is incomplete or invalid",
+                // The catalogue's title blames a scope, but the desk also refuses foreign forms.
+                Code::Forbidden => "The desk has refused this request",
+                _ => entry.title,
             },
             detail: &problem.detail,
             advice: advice(entry.status),
@@ -432,7 +461,7 @@ pub fn finish(request: &HttpRequest, result: Result<HttpResponse, Problem>) -> H
 /// What an operator can do about an error. The catalogue's advice is for API clients.
 fn advice(status: u16) -> &'static str {
     match status {
-        403 => "Ask your administrator for an API key that allows this.",
+        403 => "If you should be able to do this, show this page to your administrator.",
         404 => "Check the link, or search from the desk.",
         429 | 500.. => "Wait a moment, then reload this page. Sending the same form twice is safe.",
         _ => "Go back, and reload that page to see the current state.",
@@ -454,7 +483,7 @@ pub async fn not_found(request: HttpRequest) -> HttpResponse {
 mod tests {
     use actix_web::test::TestRequest;
 
-    use super::{desk_path, is_local, require_same_origin, set_cookie};
+    use super::{SESSION, desk_path, is_local, require_same_origin};
 
     #[test]
     fn only_localhost_works_without_https() {
@@ -474,7 +503,7 @@ mod tests {
                 .insert_header(("host", host))
                 .to_http_request();
             assert_eq!(is_local(&request), local, "{host}");
-            let cookie = set_cookie(&request, Some("t"));
+            let cookie = SESSION.set(&request, "t");
             assert_eq!(
                 cookie.starts_with("__Host-desk=t; ") && cookie.contains("; Secure"),
                 !local,

@@ -18,7 +18,11 @@ enum Owner {
     ErpPoll,
     /// The handling of an amendment that the ERP rejects, or cannot apply.
     Amendment,
-    /// The stock sync. Its issues are about a whole shop, and not about one order.
+    /// The poll of a shop. Its issues are about a whole shop, and not about one order.
+    ShopPoll,
+    /// The inbox, once for each checkout field of a shop. Only an operator ends such an issue.
+    Checkout,
+    /// The sync of stock and prices. Its issues are about a whole shop, and not about one order.
     StockSync,
 }
 
@@ -90,7 +94,7 @@ fn classify(code: IssueCode) -> IssueClass {
         Retried, StockInDoubt,
     };
     use IssueCode as C;
-    use Owner::{Amendment, Comparison, ErpPoll, Inbox, Ledger, StockSync};
+    use Owner::{Amendment, Checkout, Comparison, ErpPoll, Inbox, Ledger, ShopPoll, StockSync};
     use Urgency::{Alert, FigureWarning, RefundWarning};
 
     let (owner, closing, urgency, flags): (Owner, Closing, Urgency, &[Flag]) = match code {
@@ -103,6 +107,7 @@ fn classify(code: IssueCode) -> IssueClass {
 
         // Reading and importing a shop's order
         C::OrderIdReused       => (Inbox, Permanent, Alert, &[StockInDoubt]),
+        C::LostInShop          => (Inbox, Permanent, Alert, &[]),
         C::OrderUnreadable     => (Inbox, Temporary, Alert, &[BlocksImport, StockInDoubt,
                                                               QuotesError]),
         C::OrderIncomplete     => (Inbox, Temporary, Alert, &[AwaitsShop, QuotesError]),
@@ -184,14 +189,24 @@ fn classify(code: IssueCode) -> IssueClass {
 
         // The rest of the poll of the ERP
         C::InvoicingIncomplete => (ErpPoll, Permanent, Alert,         &[]),
+        C::InvoiceNotSent      => (ErpPoll, Permanent, Alert,         &[]),
         C::SettingMissing      => (ErpPoll, Temporary, Alert,         &[QuotesError]),
         C::PayoutStopped       => (ErpPoll, Permanent, RefundWarning, &[ExplainsDifference]),
         C::ParcelNotRecorded   => (ErpPoll, Temporary, Alert,         &[QuotesError]),
         C::ReportInvalid       => (ErpPoll, Temporary, Alert,         &[]),
 
+        // The connection to a shop
+        C::ApiKeyNotReceived   => (ShopPoll, Temporary, Alert, &[QuotesError]),
+        C::OrderNotListed      => (ShopPoll, Permanent, Alert, &[QuotesError]),
+        C::CheckoutFieldUnread => (Checkout, Permanent, Alert, &[QuotesError]),
+
         // Stock
         C::StockUnknown  => (StockSync, Temporary, Alert, &[]),
         C::StockRejected => (StockSync, Temporary, Alert, &[]),
+
+        // Prices
+        C::PricesWaiting => (StockSync, Temporary, Alert, &[]),
+        C::PricesSkipped => (StockSync, Temporary, Alert, &[]),
     };
 
     IssueClass { owner, closing, urgency, flags }
@@ -224,7 +239,11 @@ impl IssueCode {
     pub fn is_found_by_erp_check(self) -> bool {
         match classify(self).owner {
             Owner::Ledger | Owner::Comparison | Owner::ErpPoll => true,
-            Owner::Inbox | Owner::Amendment | Owner::StockSync => false,
+            Owner::Inbox
+            | Owner::Amendment
+            | Owner::ShopPoll
+            | Owner::Checkout
+            | Owner::StockSync => false,
         }
     }
 

@@ -18,6 +18,8 @@ text_enum! {
         StaleSnapshot = "stale_snapshot",
         /// The shop gave the id of an imported order to another order.
         OrderIdReused = "order_id_reused",
+        /// The shop has lost an imported order, or some of its changes, as in a restore.
+        LostInShop = "lost_in_shop",
         /// The shop's order cannot be mapped to ours.
         OrderUnreadable = "order_unreadable",
         /// The shop failed to load the details of an imported order.
@@ -126,6 +128,8 @@ text_enum! {
         PaymentDiffers = "payment_differs",
         /// Automatic invoicing has left an invoice or a credit note to staff.
         InvoicingIncomplete = "invoicing_incomplete",
+        /// The customer has not got an invoice or a credit note that the service was to have sent.
+        InvoiceNotSent = "invoice_not_sent",
         /// Invoices stay drafts until a setting of the ERP connection is made.
         SettingMissing = "setting_missing",
         /// The service has left the payout of a refund to staff.
@@ -136,9 +140,19 @@ text_enum! {
         ParcelNotRecorded = "parcel_not_recorded",
         /// The ERP's report of the sale breaks the contract, so nothing of it is used.
         ReportInvalid = "report_invalid",
+        /// The shop's host removes the header that carries the API key.
+        ApiKeyNotReceived = "api_key_not_received",
+        /// The shop crashes on an order in its list of changes.
+        OrderNotListed = "order_not_listed",
+        /// A checkout field that nothing reads looks like something that the ERP needs.
+        CheckoutFieldUnread = "checkout_field_unread",
         /// The stock sync has no figure for products whose stock the shop manages.
         StockUnknown = "stock_unknown",
         /// The shop did not change the stock of some products.
         StockRejected = "stock_rejected",
+        /// A question: are these large or suspicious changes of prices right?
+        PricesWaiting = "prices_waiting",
+        /// Some products of the shop do not get the ERP's price.
+        PricesSkipped = "prices_skipped",
     }
 }

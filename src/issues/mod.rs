@@ -33,12 +33,13 @@ use dead_letters::{DeadLetter, DeadLetterCursor};
 pub use entries::{ShopIssues, open_of_order, order_of};
 pub use issue::{Issue, Params, refund_subject};
 pub use list::IssueList;
-pub use of_inbox::{on_cancel_rejected, raise, replace};
+pub use of_inbox::{on_cancel_rejected, raise, raise_once_per_shop, replace};
 pub use question::Answer;
 pub(crate) use rechecks::recheck_shop;
 pub use rechecks::{changed_orders, recheck, recheck_if};
 pub use resolution::{
-    IssueResolution, acceptance, booked_by_closing, close_question, open_question, resolve,
+    IssueResolution, acceptance, answer_about_shop, booked_by_closing, close_question,
+    open_question, resolve,
 };
 pub use stored::{IssueState, exists_for, of_order, orders_with};
 

@@ -121,6 +121,30 @@ pub fn raise(db: &mut Db, event: &Event, issue: &Issue) -> Result<(), DbError> {
     insert(db, &row)
 }
 
+/// Raises an issue about an order, unless any order of its shop has or has had the same issue.
+pub fn raise_once_per_shop(
+    db: &mut Db,
+    key: &OrderKey,
+    issue: &Issue,
+    summary: &Summary,
+) -> Result<(), DbError> {
+    let same = issues::table
+        .filter(issues::tenant_id.eq(&key.tenant_id))
+        .filter(issues::channel.eq(&key.channel))
+        .filter(issues::code.eq(issue.code))
+        .filter(issues::subject.eq(&issue.subject));
+    let is_known: bool = on_db!(&mut *db, conn => diesel::select(exists(same)).get_result(conn))?;
+    if is_known {
+        return Ok(());
+    }
+
+    let row = IssueRow {
+        summary: Some(to_json(summary)),
+        ..IssueRow::about_order(key, issue, db.now()?)
+    };
+    insert(db, &row)
+}
+
 /// Handles the ERP's rejection of the cancellation with this operation id: raises an issue if the
 /// shop had asked for the cancellation, and queues a recheck of the order in any case.
 ///

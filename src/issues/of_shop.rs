@@ -2,8 +2,8 @@
 
 use diesel::prelude::*;
 
-use super::stored::{IssueRow, delete, insert};
-use super::{Issue, IssueCode};
+use super::stored::{IssueRow, delete, insert, issues_in};
+use super::{Issue, IssueCode, IssueState};
 use crate::db::schema::issues;
 use crate::db::{Db, DbError};
 use crate::on_db;
@@ -20,13 +20,7 @@ pub fn set(
     code: IssueCode,
     raised: Option<&Issue>,
 ) -> Result<(), DbError> {
-    let stored: Vec<IssueRow> = on_db!(&mut *db, conn => issues::table
-        .filter(issues::tenant_id.eq(&shop.tenant_id))
-        .filter(issues::channel.eq(&shop.channel))
-        .filter(issues::external_order_id.is_null())
-        .filter(issues::code.eq(code))
-        .select(IssueRow::as_select())
-        .load(conn))?;
+    let stored = rows_with(db, shop, code)?;
 
     if let Some(issue) = raised {
         let is_stored = stored.iter().any(|row| row.is(issue));
@@ -43,4 +37,47 @@ pub fn set(
         }
     }
     Ok(())
+}
+
+/// Whether the shop has this issue, and an operator has closed or answered it.
+pub fn is_closed(db: &mut Db, shop: &Shop, issue: &Issue) -> Result<bool, DbError> {
+    let stored = rows_with(db, shop, issue.code)?;
+    Ok(stored
+        .iter()
+        .any(|row| row.is(issue) && row.state == IssueState::Closed))
+}
+
+/// The shop's issues with this code, including closed ones.
+pub fn with_code(
+    db: &mut Db,
+    shop: &Shop,
+    code: IssueCode,
+) -> Result<Vec<(Issue, IssueState)>, DbError> {
+    issues_in(&rows_with(db, shop, code)?)
+}
+
+/// Adds an issue to those that the shop has with the same code.
+pub fn add(db: &mut Db, shop: &Shop, issue: &Issue) -> Result<(), DbError> {
+    let row = IssueRow::about_shop(&shop.tenant_id, &shop.channel, issue, db.now()?);
+    insert(db, &row)
+}
+
+/// Deletes one issue of the shop, and leaves the others with the same code.
+pub fn end(db: &mut Db, shop: &Shop, issue: &Issue) -> Result<(), DbError> {
+    for row in rows_with(db, shop, issue.code)? {
+        if row.is(issue) {
+            delete(db, &row)?;
+        }
+    }
+    Ok(())
+}
+
+fn rows_with(db: &mut Db, shop: &Shop, code: IssueCode) -> Result<Vec<IssueRow>, DbError> {
+    Ok(on_db!(db, conn => issues::table
+        .filter(issues::tenant_id.eq(&shop.tenant_id))
+        .filter(issues::channel.eq(&shop.channel))
+        .filter(issues::external_order_id.is_null())
+        .filter(issues::code.eq(code))
+        .select(IssueRow::as_select())
+        .load(conn))?)
 }

@@ -25,6 +25,8 @@ crate::token_enum! {
         Shipped = "shipped",
         /// The refund is for pieces that have not left, and they are not shipped.
         Unshipped = "unshipped",
+        /// The changes of prices that wait are right, and the next round writes them to the shop.
+        Approve = "approve",
     }
 }
 
@@ -41,6 +43,7 @@ impl Answer {
             Answer::Shipped => "For delivered goods: ship the rest",
             Answer::Unshipped => "For goods that have not left",
             Answer::SeparateMoney => "The customer has got both",
+            Answer::Approve => "Approve these prices",
         }
     }
 }
@@ -56,6 +59,7 @@ impl IssueCode {
             IssueCode::RefundNotReturned => &[A::Dashboard, A::Bank, A::NeverReturned],
             IssueCode::RefundMayBeReversal => &[A::SameMoney, A::SeparateMoney],
             IssueCode::RefundedGoodsUnclear => &[A::Shipped, A::Unshipped],
+            IssueCode::PricesWaiting => &[A::Approve],
             _ => &[],
         }
     }

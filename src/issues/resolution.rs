@@ -50,6 +50,7 @@ pub fn resolve(
     // An issue about a shop as a whole has no difference to accept, and no order to evaluate.
     let Some(key) = row.order_key() else {
         return match resolution {
+            IssueResolution::Close if row.code.is_question() => Ok(false),
             IssueResolution::Close => close(db, &row, forget_at),
             IssueResolution::Accept => Ok(false),
             // Staff may have mended the cause in the ERP, which changes none of the sales.
@@ -112,6 +113,28 @@ pub fn open_question(
         .filter(|row| subject.is_none_or(|subject| row.subject == subject))
         .min_by_key(|row| (row.created_at, row.issue_id.clone()));
     question.as_ref().map(IssueRow::issue).transpose()
+}
+
+/// Closes a question about a shop as a whole. Returns `false` unless `issue_id` is such a question,
+/// is open, and has this answer. The closed question is remembered for at most `retention`.
+pub fn answer_about_shop(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    issue_id: &str,
+    answer: Answer,
+    retention: Duration,
+) -> Result<bool, DbError> {
+    let Some(row) = open_row(db, tenant_id, issue_id)? else {
+        return Ok(false);
+    };
+
+    let is_about_shop = row.order_key().is_none();
+    if !is_about_shop || !row.code.answers().contains(&answer) {
+        return Ok(false);
+    }
+
+    let forget_at = db.now()? + retention;
+    close(db, &row, forget_at)
 }
 
 /// Closes a question that an operator has answered. The order must be locked. The closed question
@@ -186,6 +209,11 @@ fn close_issues_of_order(
         .any(|row| row.code == IssueCode::PaymentAwaitingRefund);
     if was_payment_waiting {
         events::enqueue(db, key, Source::Recheck, String::new())?;
+    }
+
+    // The order follows the shop again, and has ignored what the shop has sent since its restore.
+    if to_close.iter().any(|row| row.code == IssueCode::LostInShop) {
+        evaluate_again(db, key, Source::Fetch)?;
     }
 
     Ok(has_closed_any)

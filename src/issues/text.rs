@@ -117,6 +117,8 @@ fn command_line_hint(code: IssueCode) -> Option<&'static str> {
             Some("To always import this status, add it to 'bought' with 'shop set --settings'")
         }
         IssueCode::StockUnknown => Some("'stock preview' lists them all"),
+        IssueCode::PricesWaiting => Some("'prices preview' lists them all"),
+        IssueCode::PricesSkipped => Some("'prices preview' lists all that are skipped"),
         _ => None,
     }
 }
@@ -154,6 +156,10 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
              Was the shop restored from a backup?",
             "Nothing about this id is sent to the ERP any more. To deliver the new order, create \
              it again in the shop.",
+        ),
+        C::LostInShop => (
+            "The shop has lost {value}. Was it restored from a backup?",
+            "",
         ),
         C::OrderUnreadable => (
             "The shop's order cannot be read.",
@@ -378,6 +384,7 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         ),
         C::PaymentDiffers => ("The payments in the ERP differ from the order.", ""),
         C::InvoicingIncomplete => ("The order cannot be invoiced automatically.", ""),
+        C::InvoiceNotSent => ("The customer has not received {value}.", ""),
         C::PayoutStopped => ("A refund is not booked as paid out.", ""),
         C::ReportInvalid => (
             "The ERP's report of this sale is invalid, so the order is not checked.",
@@ -387,14 +394,39 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "The parcel {value} did not reach the shop.",
             "Enter it in the shop by hand.",
         ),
+        C::ApiKeyNotReceived => (
+            "The shop's host does not pass our API key on to the shop.",
+            "Have an administrator correct that. Until then, orders arrive only by webhook, and \
+             refunds and shipment notices wait. Nothing is lost.",
+        ),
+        C::OrderNotListed => (
+            "The shop crashes when it lists {value}, so that order or its last change may be \
+             missing here.",
+            "Have an administrator repair the shop: the order then arrives by itself. Choose Done \
+             only if it is not to be delivered, or if you have entered it by hand.",
+        ),
+        C::CheckoutFieldUnread => (
+            "The checkout has the field {value} and does not reach the ERP.",
+            "If that is what it holds, enter it in the ERP by hand, for this order and for later \
+             ones, until an administrator has added the field to the shop's settings. Later orders \
+             raise no issue for this field.",
+        ),
         C::StockUnknown => (
             "The stock of some products is not synced ({value} in all).",
             "Correct their SKUs, or switch off their stock management in the shop.",
         ),
         C::StockRejected => (
             "The shop does not show the new stock of some products ({value} in all).",
-            "Check that the shop manages their stock, that no plugin sets it, and that no cache \
-             serves the API. Each round tries again.",
+            "Each round tries again.",
+        ),
+        C::PricesWaiting => (
+            "Some prices have changed in the ERP, and wait for your approval ({value} in all).",
+            "If one is wrong, correct it in the ERP, and the next round asks again. Are they all \
+             right?",
+        ),
+        C::PricesSkipped => (
+            "Some products do not get their price from the ERP ({value} in all).",
+            "They keep the price that they have in the shop. Each round tries again.",
         ),
     }
 }

@@ -11,7 +11,7 @@ use model::body::Body;
 use model::booking::{Booking, BookingOptions, NextBooking, Obstacle, next_booking};
 use model::comparison::Comparison;
 use model::ledger::{DocumentKind, Ledger};
-use model::sale::{DocumentOrigin, MoneyOrigin, Sale, payout_name};
+use model::sale::{DocumentOrigin, ErpId, MoneyOrigin, Sale, payout_name};
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
@@ -172,6 +172,8 @@ pub fn options(
         matches: invoices || !credit_notes.is_empty() || !payouts.is_empty(),
         credit_notes,
         payouts,
+        // The sale itself says which documents the service has posted since this was switched on.
+        sends_documents: bookkeeping.send_invoices,
     }
 }
 
@@ -215,6 +217,7 @@ pub fn request(
         invoices: options.invoices,
         credit_notes: options.credit_notes.clone(),
         payouts: options.payouts.clone(),
+        sends_documents: options.sends_documents,
         figures: digest(&figures),
     }
 }
@@ -224,13 +227,15 @@ fn digest(text: &str) -> String {
 }
 
 /// The issues that tell staff what the service has left to them: at most one about the documents,
-/// and one about the payouts.
+/// one about the payouts, and one about the mails.
 #[must_use]
 pub fn issues(obstacles: &[Obstacle], ledger: &Ledger, sale: &Sale) -> Vec<Issue> {
     let mut issues = Vec::new();
     let mut stopped_payouts = Vec::new();
     let mut stopped_amount = Decimal::ZERO;
     let mut about_payouts = Vec::new();
+    let mut unsent_numbers = Vec::new();
+    let mut about_mails = Vec::new();
 
     for obstacle in obstacles {
         let advice = advice(obstacle, ledger, sale);
@@ -256,6 +261,12 @@ pub fn issues(obstacles: &[Obstacle], ledger: &Ledger, sale: &Sale) -> Vec<Issue
             | Obstacle::DraftCreditNote => {
                 issues.push(Issue::new(IssueCode::InvoicingIncomplete).detail(&advice));
             }
+            Obstacle::NoEmailAddress { number } | Obstacle::MailFailed { number } => {
+                unsent_numbers.push(number.as_str());
+                if !about_mails.contains(&advice) {
+                    about_mails.push(advice);
+                }
+            }
         }
     }
 
@@ -267,7 +278,20 @@ pub fn issues(obstacles: &[Obstacle], ledger: &Ledger, sale: &Sale) -> Vec<Issue
         issues.push(issue.subject(&subject).detail(advice).choices(choices));
     }
 
+    if !about_mails.is_empty() {
+        let advice = about_mails.join(" ");
+        issues.push(issue_of_unsent(&unsent_numbers.join(", "), &advice));
+    }
+
     issues
+}
+
+/// The documents with these `numbers` are the subject, so closing the issue hides no later one.
+fn issue_of_unsent(numbers: &str, advice: &str) -> Issue {
+    Issue::new(IssueCode::InvoiceNotSent)
+        .subject(&digest(numbers))
+        .value(numbers)
+        .detail(advice)
 }
 
 /// The question how `amount` of a refund went back to the customer.
@@ -299,6 +323,14 @@ fn advice(obstacle: &Obstacle, ledger: &Ledger, sale: &Sale) -> String {
         // This issue is raised only if the books agree with that draft, so the draft is needed.
         Obstacle::DraftCreditNote => {
             "A credit note that staff have made or reset is still a draft. Post it."
+        }
+        Obstacle::NoEmailAddress { .. } => {
+            "The customer has no valid e-mail address in the ERP. Enter one there and choose Check \
+             again, or send a printed copy and choose Done."
+        }
+        Obstacle::MailFailed { .. } => {
+            "The ERP's mail has failed or bounced, and the document's log there says why. Send it \
+             again in the ERP, and choose Check again."
         }
         Obstacle::PossiblyPaidOut {
             amount, bookings, ..
@@ -414,15 +446,24 @@ pub fn issue_of_missing_step(step: &Booking, ledger: &Ledger, sale: &Sale) -> Is
             IssueCode::PayoutStopped,
             pay_out_by_hand(&payout.refund_id, payout.amount, ledger, sale),
         ),
+        Booking::Send { .. } => (IssueCode::InvoiceNotSent, "Send it in the ERP.".to_owned()),
     };
 
     // The step is the subject, so an issue that an operator has closed earlier does not hide it.
     let detail = format!("The service has tried once, and does not try again. {advice}");
     let issue = match step {
         Booking::PayOut(payout) => decision::issue_about_amount(code, payout.amount, ledger),
+        Booking::Send { document } => Issue::new(code).value(number_of(document, sale)),
         _ => Issue::new(code),
     };
     issue.subject(&digest(&format!("{step:?}"))).detail(&detail)
+}
+
+fn number_of<'a>(id: &ErpId, sale: &'a Sale) -> &'a str {
+    let mut documents = sale.books.iter().flat_map(|books| &books.documents);
+    let document = documents.find(|document| document.id == *id);
+    let number = document.and_then(|document| document.number.as_deref());
+    number.unwrap_or_default()
 }
 
 /// Where the bookkeeping of an order stands.
@@ -503,13 +544,13 @@ impl ComparedOrder<'_> {
         if let Some((last_request, state)) = self.last_request(db)?
             && last_request == request
         {
-            // A dead letter is an issue already, and has the ERP's reason.
-            if state == State::DeadLetter {
-                return Ok(BookkeepingProgress::COMPLETE);
-            }
+            let mut left_for_staff = self.issues_without_mails(options);
 
-            let issue = issue_of_missing_step(step, self.ledger, self.sale);
-            return Ok(BookkeepingProgress::Done(vec![issue]));
+            // A dead letter is an issue already, and has the ERP's reason.
+            if state != State::DeadLetter {
+                left_for_staff.push(issue_of_missing_step(step, self.ledger, self.sale));
+            }
+            return Ok(BookkeepingProgress::Done(left_for_staff));
         }
 
         // The new request replaces any that has failed.
@@ -531,6 +572,28 @@ impl ComparedOrder<'_> {
         }
 
         Ok(BookkeepingProgress::Queued)
+    }
+
+    /// Whether all is booked, and only a mail is missing. A request that has failed then explains
+    /// no difference.
+    #[must_use]
+    pub fn lacks_only_mail(self, options: &BookingOptions) -> bool {
+        let next = next_booking(self.ledger, self.sale, options);
+        matches!(next, NextBooking::Book(Booking::Send { .. }))
+    }
+
+    /// The issues that the order would have if no document were sent. A mail that the ERP rejects
+    /// must not hide them, because a payout may wait for the answer to one of them.
+    fn issues_without_mails(self, options: &BookingOptions) -> Vec<Issue> {
+        let without_mails = BookingOptions {
+            sends_documents: false,
+            ..options.clone()
+        };
+
+        match next_booking(self.ledger, self.sale, &without_mails) {
+            NextBooking::Stop(obstacles) => issues(&obstacles, self.ledger, self.sale),
+            NextBooking::Book(_) | NextBooking::Done => Vec::new(),
+        }
     }
 
     /// The kind and the state of each of the order's open messages to the ERP.

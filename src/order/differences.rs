@@ -41,6 +41,7 @@ pub fn review(
     // A stopped payout comes first, because it explains a difference in net paid.
     review_bookkeeping(issues, bookkeeping, IssueCode::PayoutStopped);
     review_bookkeeping(issues, bookkeeping, IssueCode::RefundReturnUnknown);
+    review_bookkeeping(issues, bookkeeping, IssueCode::InvoiceNotSent);
 
     // If the money was compared and nothing differs, staff have corrected the lines by hand.
     let has_books = comparison.books.is_some();

@@ -17,7 +17,7 @@ pub fn event_of_answer(question: &Issue, answer: Answer) -> Option<LedgerEvent> 
         Answer::NotReturned | Answer::SameMoney => {
             Some(refund_returned(question, ReturnedVia::NotAtAll))
         }
-        Answer::NeverReturned | Answer::SeparateMoney => None,
+        Answer::NeverReturned | Answer::SeparateMoney | Answer::Approve => None,
         Answer::Shipped => refund_assigned(question, RefundedGoods::Shipped),
         Answer::Unshipped => refund_assigned(question, RefundedGoods::Unshipped),
     }

@@ -192,7 +192,7 @@ fn issue_of_setting(setting: &MissingSetting) -> Issue {
                 .subject("tax-free")
                 .value("no reason is known why some orders are free of tax")
                 .detail(&format!(
-                    "Run 'erp set' again with --tax {rate}=ID, or with --seller-charges-no-tax if \
+                    "Run 'erp change' with --tax {rate}=ID, or with --seller-charges-no-tax if \
                      you never charge tax. 'erp check' lists the taxes of 0 %"
                 ))
         }
@@ -208,7 +208,7 @@ fn issue_of_setting(setting: &MissingSetting) -> Issue {
             ))
             .detail(&format!(
                 "Give the product the right account in the ERP, and choose Check again. For \
-                 shipping, fees or discounts, make a product for that rate, and run 'erp set' again \
+                 shipping, fees or discounts, make a product for that rate, and run 'erp change' \
                  with an option such as --shipping-sku {rate}=CODE. To keep the account, use \
                  --accept-revenue-account {rate}"
             )),
@@ -267,6 +267,7 @@ mod tests {
             total: Decimal::new(cents.abs(), 2),
             taxes: Some(taxes.into_iter().collect()),
             details: DocumentDetails::default(),
+            mail: None,
         }
     }
 

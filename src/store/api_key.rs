@@ -12,10 +12,12 @@ use crate::db::{self, Clock, Db, DbError};
 use crate::id::TenantId;
 use crate::on_db;
 use crate::problem::{Code, Problem};
+use crate::store::audit_log::security::{self, Action, Event};
 
 pub mod cache;
 pub mod internal;
 pub mod last_use;
+pub mod person;
 pub mod session;
 
 /// Every scope with its description. There is no default and no wildcard.
@@ -200,26 +202,38 @@ fn store(
     scopes: &[&str],
     ends_at: Option<db::Timestamp>,
 ) -> Result<(), DbError> {
+    db.transaction(LOCK_WAIT, |db| {
+        insert(db, key_hash, tenant_id, client_id, scopes, ends_at)
+    })
+}
+
+/// Like [`store`], in the caller's transaction.
+fn insert(
+    db: &mut Db,
+    key_hash: &str,
+    tenant_id: &TenantId,
+    client_id: &str,
+    scopes: &[&str],
+    ends_at: Option<db::Timestamp>,
+) -> Result<(), DbError> {
     let key_row = (
         api_keys::key_hash.eq(key_hash),
-        api_keys::key_id.eq(&key_hash[..KEY_ID_LENGTH]),
+        api_keys::key_id.eq(id_of(key_hash)),
         api_keys::tenant_id.eq(tenant_id),
         api_keys::client_id.eq(client_id),
         api_keys::scopes.eq(scopes.join(",")),
         api_keys::revoked_at.eq(ends_at),
     );
-    db.transaction(LOCK_WAIT, |db| {
-        on_db!(&mut *db, conn => diesel::insert_into(tenants::table)
-            .values(tenants::tenant_id.eq(tenant_id))
-            .on_conflict_do_nothing()
-            .execute(conn))?;
-        on_db!(&mut *db, conn => diesel::insert_into(clients::table)
-            .values((clients::tenant_id.eq(tenant_id), clients::client_id.eq(client_id)))
-            .on_conflict_do_nothing()
-            .execute(conn))?;
-        on_db!(db, conn => diesel::insert_into(api_keys::table).values(key_row).execute(conn))?;
-        Ok(())
-    })
+    on_db!(&mut *db, conn => diesel::insert_into(tenants::table)
+        .values(tenants::tenant_id.eq(tenant_id))
+        .on_conflict_do_nothing()
+        .execute(conn))?;
+    on_db!(&mut *db, conn => diesel::insert_into(clients::table)
+        .values((clients::tenant_id.eq(tenant_id), clients::client_id.eq(client_id)))
+        .on_conflict_do_nothing()
+        .execute(conn))?;
+    on_db!(db, conn => diesel::insert_into(api_keys::table).values(key_row).execute(conn))?;
+    Ok(())
 }
 
 /// Whether the tenant exists.
@@ -242,6 +256,12 @@ pub fn tenants(db: &mut Db) -> Result<Vec<TenantId>, DbError> {
 /// The length of a key id: the prefix of the hash that identifies a key in `key list` and `key
 /// revoke`.
 const KEY_ID_LENGTH: usize = 16;
+
+/// The id of the key with this [`hash`]. It is no secret.
+#[must_use]
+pub fn id_of(key_hash: &str) -> &str {
+    &key_hash[..KEY_ID_LENGTH]
+}
 
 /// The lock timeout for writes to keys and sessions.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
@@ -345,24 +365,35 @@ pub fn list(db: &mut Db) -> Result<Vec<KeyInfo>, DbError> {
     Ok(keys?)
 }
 
-/// Revokes a key. Blocks for [`cache::TTL`], so that no process accepts a request that begins after
-/// this returns, replays included.
+/// Revokes a key, and records that in the audit log as made with the CLI. Blocks for
+/// [`cache::TTL`], so that no process accepts a request that begins after this returns, replays
+/// included.
 ///
 /// # Errors
 /// [`KeyError::UnknownKey`] if no valid key has this id.
 pub fn revoke(db: &mut Db, key_id: &str) -> Result<(), KeyError> {
-    let now = db.now()?;
     let by_id = || api_keys::table.filter(api_keys::key_id.eq(key_id));
-    let revoked = on_db!(&mut *db, conn => diesel::update(by_id().filter(valid()))
-        .set((api_keys::revoked_at.eq(now), api_keys::is_revoked.eq(true)))
-        .execute(conn))
-    .map_err(DbError::from)?;
-    // Flag an expired key too: if the clock is ahead, it would otherwise become valid again.
-    on_db!(db, conn => diesel::update(by_id()).set(api_keys::is_revoked.eq(true)).execute(conn))
-        .map_err(DbError::from)?;
-    if revoked == 0 {
+    let was_valid = db.transaction(LOCK_WAIT, |db| {
+        let now = db.now()?;
+        let owners: Vec<(TenantId, String)> = on_db!(&mut *db, conn => diesel::update(by_id().filter(valid()))
+            .set((api_keys::revoked_at.eq(now), api_keys::is_revoked.eq(true)))
+            .returning((api_keys::tenant_id, api_keys::client_id))
+            .get_results(conn))?;
+
+        // Flag an expired key too: if the clock is ahead, it would otherwise become valid again.
+        on_db!(&mut *db, conn => diesel::update(by_id()).set(api_keys::is_revoked.eq(true)).execute(conn))?;
+
+        let detail = format!("key {key_id}");
+        for (tenant_id, client_id) in &owners {
+            let event = Event::of_command_line(tenant_id, Action::KeyRevoked, client_id, &detail);
+            security::record(db, &event)?;
+        }
+        Ok(!owners.is_empty())
+    })?;
+    if !was_valid {
         return Err(KeyError::UnknownKey(key_id.to_owned()));
     }
+
     #[expect(
         clippy::disallowed_methods,
         reason = "the caches of other processes expire by time alone"

@@ -1,4 +1,4 @@
-//! The audit log: who decided what, when and why.
+//! The audit log: who decided what, when and why, and the [`security`] events.
 
 use diesel::prelude::*;
 
@@ -6,6 +6,8 @@ use crate::db::schema::interventions;
 use crate::db::{self, Db, DbError};
 use crate::id::TenantId;
 use crate::on_db;
+
+pub mod security;
 
 /// An operator's decision.
 #[derive(Clone, Copy, Debug)]

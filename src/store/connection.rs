@@ -40,6 +40,8 @@ pub struct Connection {
     pub url: Option<String>,
     /// The name of the environment variable that holds the secret.
     pub secret_name: Option<String>,
+    /// Whether its URL may have a private address, and an unencrypted protocol.
+    pub allow_private: bool,
     /// The connector's options, as a JSON object.
     pub options: String,
     /// The stored [`Mappings`] of an ERP.
@@ -84,6 +86,7 @@ impl<'a> From<&'a Connection> for connector::Settings<'a> {
             secret_name: connection.secret_name.as_deref(),
             options: &connection.options,
             mappings: &connection.mappings,
+            allow_private: connection.allow_private,
         }
     }
 }
@@ -210,6 +213,7 @@ impl Connection {
             kind: kind.to_owned(),
             url: None,
             secret_name: None,
+            allow_private: false,
             options: "{}".to_owned(),
             mappings: "{}".to_owned(),
             paused_at: None,
@@ -261,6 +265,7 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
         connections::kind.eq(&wanted.kind),
         connections::url.eq(&wanted.url),
         connections::secret_name.eq(&wanted.secret_name),
+        connections::allow_private.eq(wanted.allow_private),
         connections::options.eq(&wanted.options),
         connections::mappings.eq(&mappings),
         connections::paused_at.eq(same_kind.and_then(|before| before.paused_at)),

@@ -51,6 +51,8 @@ pub struct Shop {
     pub api_key_name: Option<String>,
     /// The base URL of the shop's API. Without it the shop is not polled.
     pub url: Option<String>,
+    /// Whether that URL may have a private address, and begin with `http://`.
+    pub allow_private: bool,
     /// The connector's settings, a JSON object.
     pub settings: String,
     /// The API key that authorises its commands.
@@ -224,6 +226,7 @@ pub fn new(
         secret_name: secret_name.to_owned(),
         api_key_name: None,
         url: None,
+        allow_private: false,
         settings: "{}".to_owned(),
         paused_at: None,
         next_poll_at: now,

@@ -211,7 +211,7 @@ impl ShopApis {
     pub fn open(&self, shop: &Shop) -> Result<Box<dyn ShopApi>, ShopError> {
         let key_name = shop.api_key_name.as_deref().unwrap_or_default();
         connector_of(shop)?.api(ApiAccess {
-            client: &self.client,
+            client: &self.client.allowing_private(shop.allow_private),
             url: shop.url.as_deref().unwrap_or_default(),
             key_name,
             key: self.secrets.get(key_name),

@@ -156,15 +156,14 @@ impl Notifier {
                     .await
                     .map(drop)
             }
-            Channel::Webhook => {
-                self.post(&recipient.address, &format!("{subject}\n\n{text}"))
-                    .await
-            }
+            Channel::Webhook => self.post(recipient, &format!("{subject}\n\n{text}")).await,
         }
     }
 
-    /// Posts to the incoming webhook whose URL is in the variable `name`.
-    async fn post(&self, name: &str, text: &str) -> Result<(), Failure> {
+    /// Posts to the incoming webhook whose URL is in the variable that the recipient names.
+    async fn post(&self, recipient: &Recipient, text: &str) -> Result<(), Failure> {
+        let client = self.client.allowing_private(recipient.allow_private);
+        let name = &recipient.address;
         let url = self
             .secrets
             .get(name)
@@ -174,11 +173,10 @@ impl Notifier {
             .replace('&', "&amp;")
             .replace('<', "&lt;")
             .replace('>', "&gt;");
-        let request = Request::new("POST", self.client.check(url.trim())?)
+        let request = Request::new("POST", client.check(url.trim())?)
             .header("content-type", "application/json")
             .body(serde_json::json!({ "text": text }).to_string());
-        let response = self
-            .client
+        let response = client
             .with_peer(Peer::Chat)
             .send(request)
             .await

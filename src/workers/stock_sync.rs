@@ -7,14 +7,16 @@
 //! A delta is not idempotent, so it is no outbox message. One process holds a shop's lease, and
 //! nothing is resent: after a lost response the next round waits for the settle window, and reads
 //! everything again.
+//!
+//! A round can also copy [`prices`], with the same listing of the shop and under the same lease.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use connector::Failure;
-use connector::shop::ShopError;
-use connector::stock::{Figure, Figures, Ordered, Progress};
+use connector::shop::{ShopApi, ShopError};
+use connector::stock::{Catalogue, Figure, Figures, Ordered, Progress};
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
@@ -34,11 +36,14 @@ use crate::workers::inbox::{Inbox, ShopApis};
 
 mod codes;
 pub mod plan;
+pub mod prices;
 mod unexported;
+mod unimported;
 mod unverified;
 mod write;
 
 use plan::{StockFacts, StockPlan};
+use unimported::Fetched;
 
 /// How often to check for rounds that are due.
 const TICK: Duration = Duration::from_secs(1);
@@ -50,7 +55,7 @@ const STORED_AT_ONCE: usize = 200;
 #[derive(Debug, thiserror::Error)]
 pub enum SyncError {
     /// The shop's products are unknown.
-    #[error("cannot read the shop's stock: {0}")]
+    #[error("cannot read the shop's products: {0}")]
     Shop(#[from] ShopError),
     /// The ERP's figures are unknown.
     #[error("cannot read the ERP's stock: {0}")]
@@ -66,6 +71,18 @@ pub enum SyncError {
         "the shop does not show the quantities that it has confirmed ({0} in all); see the issue"
     )]
     NotConverged(usize),
+    /// A preview cannot allow for the orders that are not imported yet.
+    #[error("cannot read the shop's new orders: {0}")]
+    NewOrders(ShopError),
+    /// The ERP's prices are unknown.
+    #[error("cannot read the ERP's prices: {0}")]
+    ErpPrices(Failure),
+    /// It is unknown what the shop's prices mean.
+    #[error("cannot read the shop's currency and tax settings: {0}")]
+    PriceSettings(ShopError),
+    /// A request that changes prices failed.
+    #[error("cannot write the shop's prices: {0}")]
+    PriceWrite(ShopError),
     /// The shop cannot be synced as it is configured.
     #[error("'shop set' had no --url")]
     NoApi,
@@ -127,7 +144,7 @@ impl StockSyncer {
         Ok(())
     }
 
-    /// What a round would do, without writing anywhere. It does not fetch the shop's latest orders.
+    /// What a round would do to the shop's stock, without writing anywhere.
     pub async fn preview(
         &self,
         shop: &Shop,
@@ -135,14 +152,20 @@ impl StockSyncer {
         shop_progress: Progress<'_>,
         erp_progress: Progress<'_>,
     ) -> Result<StockPlan, SyncError> {
-        let products = self.apis.open(shop)?.products(shop_progress).await?;
+        let api = self.apis.open(shop)?;
+        let catalogue = api.products(shop_progress).await?;
+        let fetched = unimported::fetch(shop, &*api).await;
+        let fetched = fetched.map_err(SyncError::NewOrders)?;
+
         let mut facts = StockFacts {
-            products,
+            products: catalogue.products,
+            unreadable: catalogue.unreadable,
             buffer,
-            is_caught_up: true,
+            is_caught_up: fetched.is_complete,
             ..StockFacts::default()
         };
-        self.complete(shop, &mut facts, erp_progress, false).await?;
+        self.complete(shop, &mut facts, erp_progress, Some(fetched))
+            .await?;
         Ok(plan::plan(&facts))
     }
 
@@ -178,6 +201,9 @@ impl StockSyncer {
             log::warn!(tenant, shop, reason = reason.as_str(), changed = written.changed; "stock round failed");
         } else if written.changed > 0 {
             log::info!(tenant, shop, changed = written.changed; "stock synced");
+        }
+        if written.repriced > 0 {
+            log::info!(tenant, shop, changed = written.repriced; "prices synced");
         }
         let pause = if written.lost > 0 {
             self.interval.max(self.settle)
@@ -225,7 +251,8 @@ impl StockSyncer {
         let StockSync {
             tenant_id,
             channel,
-            buffer,
+            stock_enabled,
+            prices_enabled,
             ..
         } = lease.sync.clone();
         if channel.is_empty() {
@@ -247,28 +274,55 @@ impl StockSyncer {
         }
         let api = self.apis.open(&shop)?;
 
-        let mut products = api.products(&|_| ()).await?;
-        Box::pin(self.probe_suspects(lease, &*api, &mut products, written)).await?;
-        let caught_up = Box::pin(self.inbox.catch_up(&shop, &*api)).await;
+        let catalogue = api.products(&|_| ()).await?;
+
+        let mut result = Ok(());
+        if stock_enabled {
+            let stock = self.sync_stock(lease, &shop, &*api, catalogue.clone(), written);
+            result = Box::pin(stock).await;
+        }
+
+        // Trouble with the stock does not hold up the prices. The first error is the round's.
+        let has_lease = !matches!(result, Err(SyncError::LeaseLost));
+        if prices_enabled && has_lease {
+            let prices = self.sync_prices(lease, &shop, &*api, catalogue, written);
+            let prices_result = Box::pin(prices).await;
+            result = result.and(prices_result);
+        }
+        result
+    }
+
+    /// Writes the quantities that differ, and reports the products that cannot be synced.
+    async fn sync_stock(
+        &self,
+        lease: &Lease,
+        shop: &Shop,
+        api: &dyn ShopApi,
+        mut catalogue: Catalogue,
+        written: &mut write::Written,
+    ) -> Result<(), SyncError> {
+        Box::pin(self.probe_suspects(lease, api, &mut catalogue.products, written)).await?;
+        let caught_up = Box::pin(self.inbox.catch_up(shop, api)).await;
         let mut facts = StockFacts {
-            products,
-            buffer,
+            products: catalogue.products,
+            unreadable: catalogue.unreadable,
+            buffer: lease.sync.buffer,
             is_caught_up: caught_up.is_ok(),
             ..StockFacts::default()
         };
-        self.complete(&shop, &mut facts, &|_| (), true).await?;
+        self.complete(shop, &mut facts, &|_| (), None).await?;
         let plan = plan::plan(&facts);
         written
             .unverified
-            .count_round(&facts.products, &plan.changes);
+            .count_round(&facts.products, &written.rejected, &plan.changes);
 
         let unknown = plan
             .unknown
             .iter()
             .map(|(sku, reason)| (sku.clone(), reason.text().to_owned()))
             .collect();
-        self.report(&shop, IssueCode::StockUnknown, unknown).await?;
-        let result = Box::pin(self.write(lease, &*api, plan.changes, written)).await;
+        self.report(shop, IssueCode::StockUnknown, unknown).await?;
+        let result = Box::pin(self.write(lease, api, plan.changes, written)).await;
         let mut faults = Vec::new();
         for product in &facts.products {
             let reason = written
@@ -283,7 +337,7 @@ impl StockSyncer {
         let diverging = faults.len() - written.rejected.len();
         // After a failed request, it is not known whether the earlier rejections have ended.
         if result.is_ok() || !faults.is_empty() {
-            self.report(&shop, IssueCode::StockRejected, faults).await?;
+            self.report(shop, IssueCode::StockRejected, faults).await?;
         }
         result?;
         if diverging > 0 {
@@ -299,19 +353,22 @@ impl StockSyncer {
 
     /// Adds what is read after the shop. Unexported goods are read before the pending ones, which
     /// they turn into.
+    ///
+    /// A preview passes the orders that it has `fetched`, and nothing is stored.
     async fn complete(
         &self,
         shop: &Shop,
         facts: &mut StockFacts,
         progress: Progress<'_>,
-        store: bool,
+        fetched: Option<Fetched>,
     ) -> Result<(), SyncError> {
+        let store = fetched.is_none();
         let connector = connectors::shop(&shop.kind).ok_or(SyncError::NoApi)?;
         let of = shop.clone();
         let read = move |db: &mut Db| {
             db.snapshot(|db| {
                 Ok((
-                    unexported::read(db, &of, connector)?,
+                    unexported::read(db, &of, connector, fetched.as_ref())?,
                     read_mappings(db, &of.tenant_id)?,
                 ))
             })
@@ -404,12 +461,22 @@ impl StockSyncer {
     }
 }
 
-/// Disables a sync and ends its issues. Returns `false` if it was not enabled.
+/// Disables the sync of stock levels and ends its issues. Returns `false` if it was not enabled.
 pub fn disable(db: &mut Db, tenant_id: &TenantId, channel: &str) -> Result<bool, DbError> {
     let was_enabled = stock_syncs::disable(db, tenant_id, channel)?;
     if let Some(shop) = shop::find(db, tenant_id, channel)? {
         of_shop::set(db, &shop, IssueCode::StockUnknown, None)?;
         of_shop::set(db, &shop, IssueCode::StockRejected, None)?;
+    }
+    Ok(was_enabled)
+}
+
+/// Like [`disable`], for prices.
+pub fn disable_prices(db: &mut Db, tenant_id: &TenantId, channel: &str) -> Result<bool, DbError> {
+    let was_enabled = stock_syncs::disable_prices(db, tenant_id, channel)?;
+    if let Some(shop) = shop::find(db, tenant_id, channel)? {
+        of_shop::set(db, &shop, IssueCode::PricesWaiting, None)?;
+        of_shop::set(db, &shop, IssueCode::PricesSkipped, None)?;
     }
     Ok(was_enabled)
 }

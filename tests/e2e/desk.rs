@@ -1,7 +1,8 @@
 //! The desk in a real browser, from sign-in to resolving an issue. Run with `make test-desk`, which
-//! needs Chromium.
+//! needs Chromium and Node.js.
 
 mod accessibility;
 mod browser;
 mod decisions;
 mod repairs;
+mod single_sign_on;

@@ -14,6 +14,7 @@ mod master_data;
 mod net_paid;
 mod older;
 mod ordinary;
+mod prices;
 mod sales;
 mod sequences;
 mod server;

@@ -1,4 +1,4 @@
-"""Measures the memory and the requests of a stock round over a large catalogue.
+"""Measures the memory and the requests of a round over a large catalogue, without and with prices.
 
 The shop and the Odoo are fakes in this process, so the times say little about real ones.
 """
@@ -17,6 +17,8 @@ import fixtures
 from fixtures import TENANT, Service, until
 
 LIMIT_MIB = 100
+# How much prices may add to the requests of an idle round.
+LIMIT_PRICE_REQUESTS = 0.5
 # The variations of each variable product. They are a fifth of the SKUs.
 VARIATIONS = 5
 # WooCommerce returns each updated product in full.
@@ -24,7 +26,7 @@ PRODUCT_BYTES = 2_400
 
 
 class Systems:
-    """A shop without stock, and an Odoo that has some of every SKU."""
+    """A shop without stock, and an Odoo that has some of every SKU, at a higher price."""
 
     def __init__(self, skus):
         self.requests = collections.Counter()
@@ -38,16 +40,22 @@ class Systems:
 
     def add(self, number, kind, parent):
         product = {"id": number, "type": kind, "parent_id": parent, "sku": f"ARTICLE-{number:08}"}
-        self.products[number] = product | {"manage_stock": kind != "variable", "stock_quantity": 0}
+        prices = {"regular_price": "" if kind == "variable" else "11.00", "sale_price": ""}
+        self.products[number] = product | prices | {"manage_stock": kind != "variable", "stock_quantity": 0}
 
     def shop(self, path, query, body):
         """The response of WooCommerce."""
         self.requests["shop writes" if body else "shop reads"] += 1
         if body:
             for update in body["update"]:
-                self.products[update["id"]]["stock_quantity"] += update["inventory_delta"]
+                product = self.products[update["id"]]
+                product["stock_quantity"] += update.get("inventory_delta", 0)
+                product["regular_price"] = update.get("regular_price", product["regular_price"])
             padding = {"description": "x" * PRODUCT_BYTES}
             return {"update": [self.products[update["id"]] | padding for update in body["update"]]}
+        if path.startswith("settings/"):
+            settings = {"currency": "EUR", "calc_taxes": "yes", "prices_include_tax": "yes"}
+            return [{"id": f"woocommerce_{name}", "value": value} for name, value in settings.items()]
         if "include" in query:
             return [self.products[int(number)] for number in query["include"].split(",")]
         if path not in ("products", "variations"):
@@ -62,17 +70,23 @@ class Systems:
             return True
         if method == "sale.order/default_get":
             return {"company_id": 1}
+        if method == "account.tax/search_read":
+            return [{"id": 1, "name": "19%", "amount": 19, "price_include": False}]
         if method != "product.product/search_read":
             return []
         after = body["domain"][0][2]
         return [
             {"id": number, "default_code": self.products[number]["sku"], "is_storable": True, "outgoing_qty": 0}
             | {"qty_available": figure, "virtual_available": figure}
+            | {"lst_price": 10, "currency_id": [1, "EUR"], "taxes_id": [1]}
             for number, figure in list(self.figures.items())[after : after + body["limit"]]
         ]
 
     def agree(self):
         return all(self.products[number]["stock_quantity"] == figure for number, figure in self.figures.items())
+
+    def have_same_prices(self):
+        return all(self.products[number]["regular_price"] == "11.90" for number in self.figures)
 
     def serve(self):
         """Starts a server for both, and returns its URL."""
@@ -110,12 +124,15 @@ def connect(service, url):
     service.run(*f"{shop} --url {url} --api-key-env ORDERS_SECRET_API".split())
 
 
-def run_round(service, systems, database):
-    """Runs one round, and returns its seconds and requests."""
+def run_round(service, systems, database, command):
+    """Runs one round after this `stock` or `prices` command, and returns its seconds and requests."""
     systems.requests.clear()
-    database.execute("UPDATE stock_syncs SET next_round_at = '2000-01-01 00:00:00', synced_at = NULL")
     began = time.monotonic()
-    service.run(*f"stock enable --tenant {TENANT} --channel shop".split())
+    service.run(*f"{command} --tenant {TENANT} --channel shop".split())
+    # The first round begins by itself.
+    database.execute(
+        "UPDATE stock_syncs SET next_round_at = '2000-01-01 00:00:00', synced_at = NULL WHERE synced_at IS NOT NULL"
+    )
     ended = "SELECT error FROM stock_syncs WHERE synced_at IS NOT NULL OR error IS NOT NULL"
     (error,) = until("the round has ended", lambda: database.execute(ended).fetchone(), seconds=600)
     if error or not systems.agree():
@@ -123,26 +140,51 @@ def run_round(service, systems, database):
     return time.monotonic() - began, systems.requests.copy()
 
 
+def approve_prices(service, database):
+    """Answers the question about the prices that wait."""
+    (issue_id,) = database.execute("SELECT issue_id FROM issues WHERE code = 'prices_waiting'").fetchone()
+    service.post(f"/v1/deliveries/{issue_id}/resolve", {"outcome": "answer", "answer": "approve"})
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--skus", type=int, default=10_000)
     parser.add_argument("--program", type=Path, default=fixtures.PROGRAM, help="default: the dist build")
     options = parser.parse_args()
-    fixtures.PROGRAM = options.program.resolve()
     systems = Systems(options.skus)
-    with Service() as service:
+    with Service(program=options.program.resolve()) as service:
         connect(service, systems.serve())
         service.serve(ORDERS_STOCK_INTERVAL="15m")
         database = sqlite3.connect(service.home / "orders.db", isolation_level=None, timeout=30)
         until("the shop is polled", lambda: systems.requests["shop reads"])
         before = service.status("VmRSS") / 1024
         print(f"{options.skus:,} SKUs, {options.program}, {before:.1f} MiB before the first round")
-        for name in ("every SKU changes", "idle"):
-            seconds, requests = run_round(service, systems, database)
+
+        def measure(name, command):
+            seconds, requests = run_round(service, systems, database, command)
             counts = ", ".join(f"{requests[kind]} {kind}" for kind in ("ERP reads", "shop reads", "shop writes"))
             print(f"{name}: {seconds:.1f} s, peak +{service.memory() - before:.1f} MiB, {counts}")
-        if requests["shop writes"] or service.memory() - before > LIMIT_MIB:
-            raise SystemExit(f"the idle round wrote something, or the rounds took more than {LIMIT_MIB} MiB")
+            return requests
+
+        measure("every SKU changes", "stock enable")
+        idle = measure("idle", "stock enable")
+
+        waiting = measure("every price waits", "prices enable")
+        approve_prices(service, database)
+        measure("every price changes", "prices enable")
+        idle_with_prices = measure("idle, with prices", "prices enable")
+
+        added = idle_with_prices.total() / idle.total() - 1
+        print(f"prices add {added:.0%} to the requests of an idle round")
+
+        if not systems.have_same_prices():
+            raise SystemExit("the shop does not have the ERP's prices")
+        if idle["shop writes"] or waiting["shop writes"] or idle_with_prices["shop writes"]:
+            raise SystemExit("a round wrote something although it was idle, or had no approval")
+        if added > LIMIT_PRICE_REQUESTS:
+            raise SystemExit(f"prices may add at most {LIMIT_PRICE_REQUESTS:.0%}")
+        if service.memory() - before > LIMIT_MIB:
+            raise SystemExit(f"the rounds took more than {LIMIT_MIB} MiB")
 
 
 if __name__ == "__main__":

@@ -43,7 +43,7 @@ pub fn host(url: &Url, allow_private: bool) -> Result<String, Failure> {
 
 /// The error message for a host in a private network.
 pub(crate) fn private_network_error(host: &str) -> String {
-    format!("'{host}' is in a private network; set ORDERS_ERP_ALLOW_PRIVATE=on to allow that")
+    format!("'{host}' is in a private network; connect it with --allow-private to allow that")
 }
 
 fn reachable(address: IpAddr, allow_private: bool) -> Result<String, Failure> {

@@ -12,6 +12,7 @@ use model::sale::Sale;
 use model::time::Timestamp;
 use url::Url;
 
+use crate::price_sync::ErpPrices;
 use crate::stock::{Figures, Progress};
 use crate::{Access, Failure, Receipt, Settings};
 
@@ -77,6 +78,11 @@ pub trait Driver: Send + Sync {
 
     /// Whether the gateway implements [`Gateway::link`].
     fn has_links(&self) -> bool {
+        false
+    }
+
+    /// Whether the gateway implements [`Gateway::prices`].
+    fn has_prices(&self) -> bool {
         false
     }
 
@@ -251,6 +257,14 @@ pub trait Gateway: Send + Sync {
     async fn stock(&self, progress: Progress<'_>) -> Result<Option<Figures>, Failure> {
         let _ = progress;
         Ok(None)
+    }
+
+    /// Reads the sales prices of all products.
+    async fn prices(&self, progress: Progress<'_>) -> Result<ErpPrices, Failure> {
+        let _ = progress;
+        Err(Failure::Misconfigured(
+            "this kind of ERP does not report prices; run 'prices disable'".to_owned(),
+        ))
     }
 }
 
@@ -434,8 +448,16 @@ impl Outgoing {
         })
     }
 
-    /// The gateway's verification, except that a long order is not resent while the first request
-    /// may still be running: both would take even longer.
+    /// Whether the message may have the ERP mail a document to the customer.
+    #[must_use]
+    pub fn sends_documents(&self) -> bool {
+        let request = self.content.bookkeeping.as_ref();
+        request.is_some_and(|request| request.sends_documents)
+    }
+
+    /// The gateway's verification, except that two messages are not resent while the first request
+    /// may still be running. Two requests for a long order would both take even longer, and two
+    /// that send a document would give the customer two mails.
     #[must_use]
     pub fn verification(&self, gateway: &dyn Gateway) -> Verification {
         let is_long = self
@@ -444,7 +466,9 @@ impl Outgoing {
             .as_ref()
             .is_some_and(|order| order.items.len() >= MANY_LINES);
         match gateway.verification(self.message_type) {
-            Verification::LookupThenSend if is_long => Verification::LookupAndWait,
+            Verification::LookupThenSend if is_long || self.sends_documents() => {
+                Verification::LookupAndWait
+            }
             other => other,
         }
     }

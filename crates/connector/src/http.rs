@@ -121,6 +121,8 @@ model::token_enum! {
         Chat = "the webhook",
         /// This service, at its public URL.
         Service = "the service",
+        /// The provider of the desk's single sign-on.
+        IdentityProvider = "the identity provider",
     }
 }
 
@@ -160,6 +162,16 @@ impl Client {
         }
     }
 
+    /// The same client for one connection. If `is_allowed`, it also permits private addresses and
+    /// `http://`. Otherwise it permits what this client permits.
+    #[must_use]
+    pub fn allowing_private(&self, is_allowed: bool) -> Client {
+        Client {
+            allow_private: self.allow_private || is_allowed,
+            ..self.clone()
+        }
+    }
+
     pub(crate) fn peer(&self) -> Peer {
         self.peer
     }
@@ -171,7 +183,7 @@ impl Client {
         let allowed = url.scheme() == "https" || (self.allow_private && url.scheme() == "http");
         if !allowed {
             return Err(misconfigured(
-                "the URL must start with https://; http:// requires ORDERS_ERP_ALLOW_PRIVATE=on",
+                "the URL must start with https://; http:// requires --allow-private",
             ));
         }
         address::host(&url, self.allow_private)?;

@@ -8,6 +8,7 @@ pub mod deadline;
 pub mod erp;
 pub mod http;
 pub mod outcome;
+pub mod price_sync;
 mod public_address;
 mod secrets;
 mod settings;

@@ -20,9 +20,11 @@ pub struct Settings<'a> {
     pub options: &'a str,
     /// The stored [`Mappings`](crate::erp::mapping::Mappings).
     pub mappings: &'a str,
+    /// Whether this connection may use a private address, and an unencrypted protocol.
+    pub allow_private: bool,
 }
 
-/// The resources that all HTTP connectors of a process share.
+/// The resources that the HTTP connectors of a process share.
 pub struct Access {
     /// The HTTP client.
     pub client: Client,

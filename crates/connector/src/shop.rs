@@ -16,13 +16,18 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::http::{Client, Request};
-use crate::stock::{Adjusted, Ordered, Product, Progress};
+use crate::price_sync::{PriceSettings, Repriced};
+use crate::stock::{Adjusted, Catalogue, Ordered, Product, Progress};
 use crate::{Access, Failure, Settings};
 
 mod message;
 
 pub use message::{ShopGateway, ShopMessage, ShopOutgoing, Subject};
 pub use model::ledger::Fulfilment;
+
+/// The field by which an operator lets the API key go into URLs, in a shop's settings and in the
+/// options of its notifications. Its value is a boolean.
+pub const KEY_IN_URL: &str = "keyInUrl";
 
 /// A shop platform. Implementations are stateless.
 pub trait ShopConnector: Send + Sync {
@@ -75,6 +80,9 @@ pub trait ShopConnector: Send + Sync {
     /// Each product line that is readable, even if the order is not.
     fn ordered(&self, payload: &str, channel: &str, settings: &str) -> Vec<Ordered>;
 
+    /// The checkout fields of an order that have a value, and that nothing reads.
+    fn unread_fields(&self, payload: &str, settings: &str) -> Vec<UnreadField>;
+
     /// Builds a client of one shop's API, without contacting it.
     ///
     /// # Errors
@@ -126,6 +134,25 @@ pub struct AmbiguousLine {
     pub line_id: Option<String>,
     /// Tells the operator which setting to change, and how.
     pub detail: String,
+}
+
+/// A checkout field whose value does not reach the ERP. The value itself may be personal data, and
+/// is left out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnreadField {
+    /// Its key, as a setting would name it.
+    pub key: String,
+    /// What it looks like, if the order lacks that and a delivery or an invoice needs it.
+    pub resembles: Option<FieldMeaning>,
+}
+
+/// Something that a checkout field can hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FieldMeaning {
+    /// Its name for operators, such as `a pickup point`.
+    pub name: &'static str,
+    /// The shop's setting that lists the keys of such fields.
+    pub setting: &'static str,
 }
 
 /// An HTTP request from a shop.
@@ -353,10 +380,11 @@ pub trait ShopApi: Send + Sync {
         since: Timestamp,
         page_size: i32,
         page: u32,
-    ) -> ShopResult<Vec<String>>;
+    ) -> ShopResult<ChangedOrders>;
 
-    /// The stage of each of these orders (at most 100). Deleted orders are left out.
-    async fn stages(&self, order_ids: &[String]) -> ShopResult<Vec<(String, Stage)>>;
+    /// The stage of each of these orders (at most 100). Deleted orders are left out, and so are
+    /// those on which the shop crashes.
+    async fn stages(&self, order_ids: &[String]) -> ShopResult<Vec<OrderStage>>;
 
     /// The ids of the orders most recently deleted after `since`, as far as the shop can list them.
     async fn deleted_orders(&self, since: Timestamp) -> ShopResult<Vec<String>>;
@@ -383,8 +411,9 @@ pub trait ShopApi: Send + Sync {
     /// The numbers of the orders created on `day` or later, oldest first.
     async fn order_numbers(&self, day: NaiveDate) -> ShopResult<Vec<String>>;
 
-    /// All products and variations, each once.
-    async fn products(&self, progress: Progress<'_>) -> ShopResult<Vec<Product>>;
+    /// All products and variations. One that the shop fails to return keeps no other from being
+    /// listed.
+    async fn products(&self, progress: Progress<'_>) -> ShopResult<Catalogue>;
 
     /// Those of these products (at most 100) that still exist. They have one `parent`.
     async fn products_by_id(&self, parent: Option<i64>, ids: &[i64]) -> ShopResult<Vec<Product>>;
@@ -400,6 +429,57 @@ pub trait ShopApi: Send + Sync {
         parent: Option<i64>,
         deltas: &[(i64, i64)],
     ) -> ShopResult<Vec<Adjusted>>;
+
+    /// The shop's currency, and whether its prices include tax.
+    async fn price_settings(&self) -> ShopResult<PriceSettings>;
+
+    /// Sets the regular price of each `(id, price)`, and returns their results in order. The
+    /// products (at most 100) have one `parent`. The caller must make sure that each price is above
+    /// the product's sale price, which the shop may otherwise delete.
+    async fn set_regular_prices(
+        &self,
+        parent: Option<i64>,
+        prices: &[(i64, Decimal)],
+    ) -> ShopResult<Vec<Repriced>>;
+}
+
+/// One page of [`ShopApi::changed_orders`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ChangedOrders {
+    /// The orders, oldest change first.
+    pub payloads: Vec<String>,
+    /// The orders of this page on which the shop crashes.
+    pub unlisted: Vec<Unlisted>,
+}
+
+impl ChangedOrders {
+    /// How many orders the page has, listed or not. A page with fewer than its size is the last.
+    #[must_use]
+    pub fn entries(&self) -> usize {
+        self.payloads.len() + self.unlisted.len()
+    }
+}
+
+/// An order that belongs on a page, and that the shop cannot return.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unlisted {
+    /// How many of the page's payloads come before it.
+    pub position: usize,
+    /// Its id, if the shop can return at least that.
+    pub order_id: Option<String>,
+    /// The shop's error, for an administrator.
+    pub error: String,
+}
+
+/// What [`ShopApi::stages`] says of one order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OrderStage {
+    /// The shop's id of the order.
+    pub order_id: String,
+    /// Where it is in the shop's lifecycle.
+    pub stage: Stage,
+    /// When it last changed, by the shop's clock.
+    pub modified_at: Option<Timestamp>,
 }
 
 /// A webhook as it is configured in the shop.
@@ -460,6 +540,8 @@ pub enum ShopErrorKind {
     Misconfigured,
     /// The shop rejected the API key. Frequent retries may get us locked out.
     Denied,
+    /// Like `Denied`, because the shop's host removes the header that carries the key.
+    KeyNotReceived,
     /// HTTP 429, with its `Retry-After` if it had one.
     RateLimited(Option<Duration>),
     /// A timeout, a 5xx or a truncated response. A smaller page may succeed.

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use rust_decimal::Decimal;
 
+use crate::price_sync::ShopPrice;
+
 /// Called after each page of a catalogue, with the number of products read so far.
 pub type Progress<'a> = &'a (dyn Fn(usize) + Sync);
 
@@ -48,12 +50,36 @@ pub struct Product {
     pub sku: Option<String>,
     /// How the shop counts it.
     pub stock: ShopStock,
+    /// What it costs in the shop.
+    pub price: ShopPrice,
     /// Its language, in a shop that has a product for each translation.
     pub language: Option<String>,
     /// Whether it is sold only as one of its variations.
     pub has_variations: bool,
     /// Whether it is a variation that leaves an attribute to the customer, such as any size.
     pub has_open_choice: bool,
+    /// Whether it has a SKU, but the mappings do not lead to one product of the ERP.
+    pub is_unmapped: bool,
+}
+
+impl Product {
+    /// What an operator knows it by: its SKU, or else its id, as in `#12`.
+    #[must_use]
+    pub fn name(&self) -> String {
+        match &self.sku {
+            Some(sku) => sku.clone(),
+            None => format!("#{}", self.id.id),
+        }
+    }
+}
+
+/// All products and variations of a shop.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Catalogue {
+    /// Those that could be read, each once.
+    pub products: Vec<Product>,
+    /// The others, each by its SKU, its `#id` or its position, as far as those are known.
+    pub unreadable: Vec<String>,
 }
 
 /// A quantity of goods in an order.
@@ -74,12 +100,10 @@ pub struct Ordered {
 pub enum ShopStock {
     /// The shop has this quantity of it.
     Quantity(Decimal),
-    /// The shop does not count it, and would ignore a write.
+    /// The shop does not count it, or only as a part of its parent, and would ignore a write.
     Unmanaged,
     /// Variations with other SKUs draw on its quantity, so no figure of the ERP describes it.
     Shared,
-    /// It has a quantity, but the mappings do not lead to one product of the ERP.
-    Unmapped,
 }
 
 /// The result of changing one product: its new quantity, or the shop's reason for a rejection.

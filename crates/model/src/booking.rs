@@ -17,6 +17,7 @@ use crate::ledger::{DocumentKind, Ledger};
 use crate::sale::{ErpId, OpenItem, Sale};
 
 mod documents;
+mod mails;
 mod payouts;
 mod proof;
 #[cfg(test)]
@@ -43,6 +44,8 @@ pub struct BookingOptions {
     pub payouts: Vec<String>,
     /// Whether the service matches documents and money with each other.
     pub matches: bool,
+    /// Whether the service has the ERP send the documents that the service has posted.
+    pub sends_documents: bool,
 }
 
 /// What is to happen next in an order's books.
@@ -86,6 +89,14 @@ pub enum Booking {
     PayOut(Payout),
     /// Set these open items of one account off against each other.
     Match(Vec<ErpId>),
+    /// Have the ERP mail a posted document to the customer.
+    ///
+    /// Unlike every other step, this one has a second effect if it is repeated. After an unknown
+    /// outcome it may be executed only once the settle window has passed.
+    Send {
+        /// The document.
+        document: ErpId,
+    },
 }
 
 /// The part of a refund that leaves one journal. A refund has at most one payout in each journal,
@@ -143,6 +154,16 @@ pub enum Obstacle {
         /// The amount that is not paid out.
         amount: Decimal,
     },
+    /// A document cannot be sent, because its addressee has no valid e-mail address.
+    NoEmailAddress {
+        /// The document's number.
+        number: String,
+    },
+    /// The ERP has sent a document, and its mail has not arrived.
+    MailFailed {
+        /// The document's number.
+        number: String,
+    },
     /// The service has paid a refund out of the payment's journal, and somebody has since said that
     /// its money went back by bank.
     PaidOutInWrongJournal {
@@ -155,9 +176,9 @@ pub enum Obstacle {
 
 /// Returns the next step that is missing in a sale's books, or the reasons to stop.
 ///
-/// Documents come first, then payouts, then matching. An obstacle holds up only its own step: a
-/// refund is paid out although the invoice is still a draft. Nothing is booked in a section that
-/// the sale lacks.
+/// Documents come first, then payouts, then matching, and the mails last. An obstacle holds up only
+/// its own step: a refund is paid out although the invoice is still a draft. Nothing is booked in a
+/// section that the sale lacks.
 #[must_use]
 pub fn next_booking(ledger: &Ledger, sale: &Sale, options: &BookingOptions) -> NextBooking {
     let mut obstacles = Vec::new();
@@ -186,6 +207,18 @@ pub fn next_booking(ledger: &Ledger, sale: &Sale, options: &BookingOptions) -> N
             && let Some(items) = items_to_match(&money.open_items)
         {
             return NextBooking::Book(Booking::Match(items));
+        }
+    }
+
+    // A mail comes last, so that it holds up no booking, and its invoice already shows the payment.
+    if options.sends_documents
+        && let Some(books) = &sale.books
+    {
+        for missing in mails::missing(books) {
+            match missing {
+                Ok(document) => return NextBooking::Book(Booking::Send { document }),
+                Err(obstacle) => obstacles.push(obstacle),
+            }
         }
     }
 

@@ -23,8 +23,8 @@ mod tests;
 mod unreported;
 
 pub use books::{
-    Addressee, DocumentDetails, DocumentOrigin, DocumentStatus, MisplacedRevenue, NextInvoice,
-    SaleBooks, SaleDocument, Undelivered, UntaxedRevenue,
+    Addressee, DocumentDetails, DocumentOrigin, DocumentStatus, MailStatus, MisplacedRevenue,
+    NextInvoice, SaleBooks, SaleDocument, Undelivered, UntaxedRevenue,
 };
 pub use goods::{Dispatch, SaleLine, SaleShipment, ShippedPart};
 pub use lines::MatchedLine;

@@ -1,4 +1,4 @@
-//! The bookkeeping of a sale: invoice, post, pay out, match.
+//! The bookkeeping of a sale: invoice, post, pay out, match, send.
 //!
 //! [`next_booking`] decides every step. This module reads the sale, has [`steps`] execute the step
 //! that is due, reads again what that step can have changed, and asks for the next one. Whatever is
@@ -18,6 +18,7 @@ use crate::record::PAYMENT;
 use crate::rights;
 use crate::session::Session;
 
+mod mail;
 mod rows;
 mod steps;
 
@@ -26,14 +27,7 @@ mod steps;
 /// A step that Odoo rejects holds up only its own kind of steps, so a refund is paid out although
 /// the invoice cannot be posted. The message then fails with all such rejections.
 pub(crate) async fn book(session: &Session<'_>, message: &Outgoing) -> Result<Receipt, Failure> {
-    let request = message.content.bookkeeping.as_ref().ok_or_else(|| {
-        Failure::Rejected("the stored message does not say what to book".to_owned())
-    })?;
-    let ledger = match message.ledger.as_deref() {
-        Some(ledger) => ledger.clone(),
-        None => Ledger::new(message.order()?),
-    };
-    let mut options = booking_options(session.options, request, &ledger);
+    let (ledger, mut options) = read_message(session, message)?;
 
     let mut books = OpenBooks::read(session, &message.reference).await?;
     let mut sale = books.sale();
@@ -87,6 +81,47 @@ pub(crate) async fn book(session: &Session<'_>, message: &Outgoing) -> Result<Re
     Ok(Receipt::created(None).in_period(is_in_closed_period))
 }
 
+/// Looks up a message whose outcome is unknown. It has arrived if no step is missing.
+pub(crate) async fn find(
+    session: &Session<'_>,
+    message: &Outgoing,
+) -> Result<Option<Receipt>, Failure> {
+    // Without a mail, the message is simply sent again, which skips the steps that are done.
+    if !message.sends_documents() {
+        return Ok(None);
+    }
+
+    let (ledger, options) = read_message(session, message)?;
+    let sale = match OpenBooks::read(session, &message.reference).await {
+        Ok(books) => books.sale().sale,
+        // The sale is gone. Only sending the message can reject it.
+        Err(failure) if is_lasting(&failure) => return Ok(None),
+        Err(failure) => return Err(failure),
+    };
+
+    match next_booking(&ledger, &sale, &options) {
+        NextBooking::Book(_) => Ok(None),
+        NextBooking::Stop(_) | NextBooking::Done => Ok(Some(Receipt::already_there(None))),
+    }
+}
+
+/// The ledger of a message's order, and what the message asks for.
+fn read_message(
+    session: &Session<'_>,
+    message: &Outgoing,
+) -> Result<(Ledger, BookingOptions), Failure> {
+    let request = message.content.bookkeeping.as_ref().ok_or_else(|| {
+        Failure::Rejected("the stored message does not say what to book".to_owned())
+    })?;
+    let ledger = match message.ledger.as_deref() {
+        Some(ledger) => ledger.clone(),
+        None => Ledger::new(message.order()?),
+    };
+
+    let options = booking_options(session.options, request, &ledger);
+    Ok((ledger, options))
+}
+
 /// What a message asks for, as far as the connection's options still allow it.
 fn booking_options(
     connection: &Options,
@@ -99,6 +134,7 @@ fn booking_options(
         is_invoice_due: bookkeeping.is_invoice_due(ledger),
         adds_rounding: products.any(|(kind, _)| kind == "rounding"),
         matches: true,
+        sends_documents: bookkeeping.send_invoices && request.sends_documents,
         ..BookingOptions::default()
     };
 
@@ -141,9 +177,17 @@ async fn catch_up(
             books.refresh_money().await?;
         }
         Booking::PayOut(_) => books.refresh_money().await?,
-        // Matching comes last, so only the items of another account can be left to match.
+        // Only mails follow matching, so only the items of another account can be left to match.
         Booking::Match(matched) => {
             forget_open_items(sale, matched);
+            return Ok(());
+        }
+        // The money is not read again, so what is known of it has to stay.
+        Booking::Send { .. } => {
+            books.refresh_documents().await?;
+            let money = sale.sale.money.take();
+            *sale = books.sale();
+            sale.sale.money = money;
             return Ok(());
         }
     }
@@ -170,6 +214,7 @@ fn give_up(step: &Booking, options: &mut BookingOptions) {
         }
         Booking::PayOut(_) => options.payouts.clear(),
         Booking::Match(_) => options.matches = false,
+        Booking::Send { .. } => options.sends_documents = false,
     }
 }
 
@@ -181,6 +226,7 @@ fn had_no_effect(step: &Booking) -> String {
         Booking::Post { .. } => "post a draft",
         Booking::PayOut(_) => "book the payout of a refund",
         Booking::Match(_) => "match the order's invoices and payments",
+        Booking::Send { .. } => "send a document to the customer",
     };
     format!("the ERP accepted the request to {what}, but its books do not show the result")
 }

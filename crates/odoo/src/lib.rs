@@ -13,6 +13,7 @@ use connector::erp::options::GatewayOptions;
 use connector::erp::{
     Capabilities, ChangeQuery, Changes, Driver, Gateway, MessageType, Outgoing, Verification,
 };
+use connector::price_sync::ErpPrices;
 use connector::stock::{Figures, Progress};
 use connector::{Access, Failure, Receipt, Settings};
 use model::sale::Sale;
@@ -37,6 +38,7 @@ mod options;
 mod payment;
 mod period;
 mod posting;
+mod prices;
 mod read;
 mod record;
 mod revenue;
@@ -79,6 +81,10 @@ impl Driver for OdooDriver {
     }
 
     fn has_links(&self) -> bool {
+        true
+    }
+
+    fn has_prices(&self) -> bool {
         true
     }
 
@@ -218,14 +224,14 @@ impl Gateway for Odoo {
             MessageType::PaymentReceived => payment::find(session, message).await,
             MessageType::RefundCreated => amend::find_refund(session, message).await,
             MessageType::OrderCancelled => cancel::find(session, message).await,
+            MessageType::BookkeepingDue => bookkeeping::find(session, message).await,
             // These messages are simply sent again, which skips the steps that are done.
             MessageType::OrderReopened
             | MessageType::OrderAmended
             | MessageType::OrderHeld
             | MessageType::OrderReleased
             | MessageType::PaymentReversed
-            | MessageType::RefundWithdrawn
-            | MessageType::BookkeepingDue => Ok(None),
+            | MessageType::RefundWithdrawn => Ok(None),
         }
     }
 
@@ -268,5 +274,9 @@ impl Gateway for Odoo {
 
     async fn stock(&self, progress: Progress<'_>) -> Result<Option<Figures>, Failure> {
         stock::read(&self.fresh_session(), progress).await.map(Some)
+    }
+
+    async fn prices(&self, progress: Progress<'_>) -> Result<ErpPrices, Failure> {
+        prices::read(&self.fresh_session(), progress).await
     }
 }

@@ -15,7 +15,7 @@ pub(crate) mod company;
 mod contact;
 pub(crate) mod customer;
 pub(crate) mod fiscal_position;
-mod locale;
+pub(crate) mod locale;
 pub(crate) mod products;
 pub(crate) mod units;
 

@@ -43,6 +43,11 @@ pub(crate) struct Options {
     #[arg(long, value_enum, default_value_t)]
     #[serde(default, skip_serializing_if = "EmailMatch::is_own")]
     pub(crate) match_email: EmailMatch,
+    /// The language of a new contact whose order names none that Odoo has, such as `de_DE`. Odoo
+    /// writes invoices and mails in it. Default: Odoo's choice.
+    #[arg(long, value_name = "CODE")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) default_language: Option<String>,
     /// The seller charges no tax at all, for example as a small business. A tax-free order then
     /// needs no tax of 0 % as its reason.
     #[arg(long)]
@@ -106,6 +111,12 @@ impl GatewayOptions for Options {
         if self.bookkeeping.pay_out_refunds && self.sales.journals.is_empty() {
             return Err(
                 "--pay-out-refunds needs a --journal, because only booked payments are paid back"
+                    .to_owned(),
+            );
+        }
+        if self.bookkeeping.send_invoices && self.bookkeeping.invoice.is_none() {
+            return Err(
+                "--send-invoices needs --invoice, because only what the service posts is sent"
                     .to_owned(),
             );
         }

@@ -26,6 +26,7 @@ mod external_ids;
 mod goods;
 mod head;
 mod items;
+mod mails;
 mod money;
 mod requests;
 mod taxes;
@@ -40,6 +41,7 @@ use head::SaleHead;
 pub(crate) use head::odoo_id;
 use items::MoneyRecords;
 pub(crate) use items::domain_of_all_money;
+pub(crate) use mails::MAIL_NOTE;
 use money::MoneyOfSale;
 pub(crate) use requests::is_accountant;
 

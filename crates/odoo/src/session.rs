@@ -1,9 +1,10 @@
 //! What every request to one tenant's Odoo needs.
 
 use connector::Failure;
+use connector::erp::value;
 use serde_json::{Value, json};
 
-use crate::api::Api;
+use crate::api::{Api, Reply};
 use crate::failure::accepted;
 use crate::options::Options;
 
@@ -22,6 +23,30 @@ impl Session<'_> {
             api: self.api.fresh(),
             ..*self
         }
+    }
+
+    /// Fills in one of Odoo's dialogs, which has no effect yet, and returns its id. `what` completes
+    /// the sentence "the ERP did not ...".
+    pub(crate) async fn open_dialog(
+        &self,
+        model: &str,
+        values: Value,
+        what: &str,
+    ) -> Result<i64, Failure> {
+        let arguments = json!({"vals_list": [values]});
+        let reply = self.api.call(model, "create", &arguments).await?;
+
+        let id = match &reply {
+            Reply::Done(created) => created
+                .as_array()
+                .and_then(|ids| value::id(ids.first()?, &[])),
+            Reply::Rejected(_) => None,
+        };
+        accepted(reply, what)?;
+
+        id.ok_or_else(|| {
+            Failure::NotDelivered(format!("the ERP did not return the id of its {model}"))
+        })
     }
 
     /// Presses a button of these records. `what` completes the sentence "the ERP did not ...".

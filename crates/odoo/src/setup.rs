@@ -26,7 +26,7 @@ pub(crate) async fn check(session: &Session<'_>) -> Result<String, Failure> {
     let version = session.api.version().await.map_err(with_hint_about_url)?;
 
     rights::check_may_export(session).await?;
-    fields::check(&session.api).await?;
+    fields::check(session).await?;
     check_sender(&session.api).await?;
     problems::check(session).await?;
 

@@ -109,7 +109,8 @@ async fn quoted_quantities(session: &Session<'_>) -> Result<HashMap<i64, Decimal
     Ok(quoted)
 }
 
-async fn read_page(
+/// Reads the first records that match a domain, by id. See [`next_page`].
+pub(crate) async fn read_page(
     session: &Session<'_>,
     model: &str,
     domain: Value,
@@ -140,7 +141,7 @@ fn figure(product: &Json, quoted: Decimal) -> Option<Figure> {
 }
 
 /// The id after which the next page begins, or `None` after the last page.
-fn next_page(rows: &[Json], after: i64) -> Result<Option<i64>, Failure> {
+pub(crate) fn next_page(rows: &[Json], after: i64) -> Result<Option<i64>, Failure> {
     if rows.len() < PAGE {
         return Ok(None);
     }
@@ -152,5 +153,5 @@ fn next_page(rows: &[Json], after: i64) -> Result<Option<i64>, Failure> {
 }
 
 fn unreadable() -> Failure {
-    Failure::NotDelivered("the ERP's response about its stock is incomplete".to_owned())
+    Failure::NotDelivered("the ERP's response about its products is incomplete".to_owned())
 }

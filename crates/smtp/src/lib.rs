@@ -35,7 +35,7 @@ pub struct Mailers {
 }
 
 impl Mailers {
-    /// `allow_private` permits private addresses and unencrypted connections.
+    /// `allow_private` permits private addresses and no encryption, for every connection.
     #[must_use]
     pub fn new(secrets: Secrets, allow_private: bool) -> Mailers {
         Mailers {
@@ -55,7 +55,7 @@ impl Mailers {
             SMTP => Ok(Mailer::Smtp(Box::new(Smtp::open(
                 settings,
                 &self.secrets,
-                self.allow_private,
+                self.allow_private || settings.allow_private,
             )?))),
             other => Err(Failure::Misconfigured(format!(
                 "unknown mail connection kind '{other}'; expected one of: {}",

@@ -279,7 +279,7 @@ impl Smtp {
                 })?;
         } else if !self.allow_private {
             let detail = "the mail server offers no encryption (STARTTLS); \
-                          without it mails are sent only with ORDERS_ERP_ALLOW_PRIVATE=on";
+                          without it mails are sent only with --allow-private";
             return Err(Failure::Misconfigured(detail.to_owned()));
         }
         if let Some(login) = &self.login {

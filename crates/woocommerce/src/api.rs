@@ -53,36 +53,36 @@ pub fn safe_cursor(mut moment: Timestamp, zone: Option<&Tz>) -> Timestamp {
     moment
 }
 
-/// The path of the orders modified after `since`, oldest change first.
+/// The list of the orders modified after `since`, oldest change first.
 #[must_use]
-pub fn changes(since: Timestamp, page_size: i32, page: u32) -> String {
-    by_date("asc", since, page_size, page)
+pub fn changes(since: Timestamp) -> String {
+    by_date("asc", since)
 }
 
-fn by_date(order: &str, since: Timestamp, page_size: i32, page: u32) -> String {
+fn by_date(order: &str, since: Timestamp) -> String {
     let since = since.format("%Y-%m-%dT%H:%M:%S");
-    format!(
-        "{ORDERS}?orderby=modified&order={order}&modified_after={since}&dates_are_gmt=true&per_page={page_size}&page={page}"
-    )
+    format!("{ORDERS}?orderby=modified&order={order}&modified_after={since}&dates_are_gmt=true")
 }
 
-/// The path of the statuses of these orders. Orders in the trash are not listed.
+/// The parameter that limits a list to what [`statuses`] reads.
+pub const STATUS_FIELDS: &str = "_fields=id,status,date_modified_gmt";
+
+/// The list of the statuses of these orders. Orders in the trash are not listed.
 #[must_use]
 pub fn statuses_of(ids: &[String]) -> String {
-    format!(
-        "{ORDERS}?include={}&per_page={}&_fields=id,status",
-        ids.join(","),
-        ids.len()
-    )
+    format!("{ORDERS}?include={}&{STATUS_FIELDS}", ids.join(","))
 }
 
-/// The path of the last 100 orders that were moved to the trash after `since`.
+/// The path of a list without any order, which shows that the shop works and accepts the key.
+#[must_use]
+pub fn no_orders() -> String {
+    statuses_of(&["0".to_owned()])
+}
+
+/// The list of the orders that were moved to the trash after `since`, newest first.
 #[must_use]
 pub fn trashed(since: Timestamp) -> String {
-    format!(
-        "{}&status=trash&_fields=id,status",
-        by_date("desc", since, 100, 1)
-    )
+    format!("{}&status=trash&{STATUS_FIELDS}", by_date("desc", since))
 }
 
 /// The path of an order's refunds, with their lines.
@@ -97,12 +97,12 @@ pub fn one(order_id: &str) -> String {
     format!("{ORDERS}/{order_id}")
 }
 
-/// The path of the orders created on `day` or later, oldest first.
+/// The list of the orders created on `day` or later, oldest first.
 #[must_use]
-pub fn from_day(day: NaiveDate, page: u32) -> String {
+pub fn from_day(day: NaiveDate) -> String {
     let fields = "id,number,status,currency,total,date_created_gmt";
     format!(
-        "{ORDERS}?orderby=date&order=asc&after={day}T00:00:00&dates_are_gmt=true&per_page=100&page={page}&_fields={fields}"
+        "{ORDERS}?orderby=date&order=asc&after={day}T00:00:00&dates_are_gmt=true&_fields={fields}"
     )
 }
 
@@ -222,19 +222,31 @@ fn to_payload(order: &RawValue) -> String {
     serde_json::json!({ "id": head.id, "date_modified_gmt": head.date_modified_gmt, TOO_LARGE: true }).to_string()
 }
 
-/// The id and the status of each listed order. `None` if it is not a list.
+/// An entry of a list with [`STATUS_FIELDS`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OrderStatus {
+    pub id: String,
+    pub status: String,
+    pub modified_at: Option<Timestamp>,
+}
+
+/// The status of each listed order. `None` if it is not a list.
 #[must_use]
-pub fn statuses(body: &str) -> Option<Vec<(String, String)>> {
+pub fn statuses(body: &str) -> Option<Vec<OrderStatus>> {
     let body = read(body)?;
     let orders = body
         .as_array()
-        .filter(|orders| orders.len() <= MAX_ORDERS)?
-        .iter();
-    Some(
-        orders
-            .filter_map(|order| Some((id(order)?, order.text("status")?.to_owned())))
-            .collect(),
-    )
+        .filter(|orders| orders.len() <= MAX_ORDERS)?;
+
+    Some(orders.iter().filter_map(status_of).collect())
+}
+
+fn status_of(order: &Json) -> Option<OrderStatus> {
+    Some(OrderStatus {
+        id: id(order)?,
+        status: order.text("status")?.to_owned(),
+        modified_at: instant(order, "date_modified_gmt"),
+    })
 }
 
 /// When the earliest of these notes was written.
@@ -261,6 +273,27 @@ pub fn error_message(body: &str) -> String {
         )
     };
     message.or_else(title).unwrap_or_default()
+}
+
+/// The shop's own error message in parentheses, after a blank, or nothing.
+#[must_use]
+pub fn quoted_error(body: &str) -> String {
+    let message: String = error_message(body)
+        .chars()
+        .filter(|c| !c.is_control())
+        .take(200)
+        .collect();
+    if message.is_empty() {
+        message
+    } else {
+        format!(" ('{message}')")
+    }
+}
+
+/// The `code` of an error of WordPress.
+#[must_use]
+pub fn error_code(body: &str) -> Option<String> {
+    read(body)?.text("code").map(str::to_owned)
 }
 
 /// The listed webhooks. `None` if it is not a list.
@@ -360,12 +393,13 @@ mod tests {
         let order = r#"[{"id":7,"status":"processing"}]"#;
         let warning = "<br />\n<b>Warning</b>: Undefined array key [x] in <b>/a.php</b> on line <b>12</b><br />\n";
         for before in ["", "\u{feff}", warning, "\u{feff}\r\n"] {
+            let expected = OrderStatus {
+                id: "7".to_owned(),
+                status: "processing".to_owned(),
+                modified_at: None,
+            };
             let found = statuses(&format!("{before}{order}"));
-            assert_eq!(
-                found,
-                Some(vec![("7".to_owned(), "processing".to_owned())]),
-                "{before}"
-            );
+            assert_eq!(found, Some(vec![expected]), "{before}");
         }
         assert_eq!(orders("<html><title>Maintenance</title></html>"), None);
         assert_eq!(

@@ -1,26 +1,28 @@
 //! The client of a shop's REST API, with error messages that tell an operator what to do.
 
-use std::collections::BTreeMap;
-
 use async_trait::async_trait;
 use chrono::NaiveDate;
 use connector::Failure;
 use connector::http::{Client, Peer, Response, retry_after};
 use connector::outcome::shortened;
+use connector::price_sync::{PriceBasis, PriceSettings, Repriced};
 use connector::shop::{
-    ApiAccess, ShopApi, ShopError, ShopErrorKind, ShopRefund, ShopResult, Stage, WebhookStatus,
-    WebhookTarget,
+    ApiAccess, ChangedOrders, OrderStage, ShopApi, ShopError, ShopErrorKind, ShopRefund,
+    ShopResult, WebhookStatus, WebhookTarget,
 };
-use connector::stock::{Adjusted, Product, Progress};
+use connector::stock::{Adjusted, Catalogue, Product, Progress};
 use model::json::Json;
 use model::money::Currency;
 use model::time::Timestamp;
+use rust_decimal::Decimal;
 use serde_json::json;
-use url::Url;
 
-use super::auth::ApiKey;
-use super::stock::{self, Listed};
-use super::{Settings, api, refund};
+use super::auth::{self, ApiKey};
+use super::stock::{self, Entry};
+use super::{Settings, api, price, refund};
+
+mod orders;
+mod products;
 
 /// The response size limit in bytes: a page of large orders.
 const MAX_RESPONSE: usize = 16 * 1024 * 1024;
@@ -28,8 +30,8 @@ const MAX_RESPONSE: usize = 16 * 1024 * 1024;
 /// The most pages of order numbers or webhooks that are read.
 const MAX_PAGES: u32 = 100;
 
-const NO_WRITE_ACCESS: &str =
-    "the key has no write access: change it in WooCommerce > Settings > Advanced > REST API";
+/// The most orders that the shop lists in one page.
+const LARGEST_PAGE: usize = 100;
 
 pub(super) struct RestClient {
     client: Client,
@@ -49,7 +51,11 @@ impl RestClient {
             .client
             .check(access.url)
             .map_err(|failure| transport_error(&failure))?;
-        let Some(key) = access.key.and_then(ApiKey::parse) else {
+        let settings = Settings::parse(access.settings).map_err(misconfigured)?;
+        let key = access
+            .key
+            .and_then(|key| ApiKey::parse(key, settings.key_in_url));
+        let Some(key) = key else {
             return Err(misconfigured(format!(
                 "the service has no API key for the shop: set the variable {} to ck_…:cs_… and restart it",
                 access.key_name
@@ -59,13 +65,13 @@ impl RestClient {
             client: access.client.with_peer(Peer::Shop),
             home: access.url.trim_end_matches('/').to_owned(),
             key,
-            settings: Settings::parse(access.settings).map_err(misconfigured)?,
+            settings,
             waits_for_rate_limit: access.waits_for_rate_limit,
         })
     }
 
     /// Sends a GET, or a POST if there is a body.
-    async fn send(&self, path: &str, json: Option<String>) -> Result<(Url, Response), ShopError> {
+    async fn send(&self, path: &str, json: Option<String>) -> Result<Response, ShopError> {
         let url = self
             .client
             .check(&format!("{}{path}", self.home))
@@ -73,9 +79,41 @@ impl RestClient {
         let method = if json.is_some() { "POST" } else { "GET" };
         let response = self
             .key
-            .send(&self.client, method, url.clone(), json, MAX_RESPONSE)
+            .send(&self.client, method, url, json, MAX_RESPONSE)
             .await;
-        Ok((url, response.map_err(|failure| transport_error(&failure))?))
+        response.map_err(|failure| transport_error(&failure))
+    }
+
+    /// Fails unless the response has the status of a success.
+    async fn check(&self, response: &Response) -> Result<(), ShopError> {
+        if response.status != 401 {
+            return check_status(response);
+        }
+
+        let explained = self
+            .key
+            .explain_rejection(&self.client, &self.home, response);
+        Err(Box::pin(explained).await)
+    }
+
+    /// Sends a GET, and returns its response with the result of [`RestClient::check`].
+    async fn get_response(&self, path: &str) -> ShopResult<(Response, ShopResult<()>)> {
+        let mut retries = 0;
+        loop {
+            let response = self.send(path, None).await?;
+            let checked = self.check(&response).await;
+
+            let delay = match &checked {
+                Err(error) if self.waits_for_rate_limit => error.rate_limit_delay(retries),
+                _ => None,
+            };
+            let Some(delay) = delay else {
+                return Ok((response, checked));
+            };
+
+            tokio::time::sleep(delay).await;
+            retries += 1;
+        }
     }
 
     /// Sends a GET and parses its body with `parse`, which returns `None` for an unexpected one.
@@ -84,36 +122,20 @@ impl RestClient {
         path: &str,
         parse: impl FnOnce(&str) -> Option<T>,
     ) -> Result<T, ShopError> {
-        let mut retries = 0;
-        loop {
-            let (url, response) = self.send(path, None).await?;
-            let Err(error) = check_status(&url, &response) else {
-                return parse(&response.body).ok_or_else(|| unexpected_body(&response.body));
-            };
-            if !self.waits_for_rate_limit {
-                return Err(error);
-            }
-
-            let Some(delay) = error.rate_limit_delay(retries) else {
-                return Err(error);
-            };
-            tokio::time::sleep(delay).await;
-            retries += 1;
-        }
+        let (response, checked) = self.get_response(path).await?;
+        checked?;
+        parse(&response.body).ok_or_else(|| unexpected_body(&response.body))
     }
 
     /// Sends a POST once, and returns the body of its response.
     async fn post(&self, path: &str, json: String) -> Result<String, ShopError> {
-        let (url, response) = self.send(path, Some(json)).await?;
-        check_status(&url, &response).map_err(|error| match error.kind {
-            ShopErrorKind::Denied => ShopError {
-                message: NO_WRITE_ACCESS.to_owned(),
-                ..error
-            },
+        let response = self.send(path, Some(json)).await?;
+        let checked = self.check(&response).await;
+        checked.map_err(|error| match error.kind {
             // The usual advice promises a retry.
             ShopErrorKind::Overloaded => {
                 let status = response.status;
-                let quote = quote(&response.body);
+                let quote = api::quoted_error(&response.body);
                 ShopError {
                     message: format!("the shop responds with the status {status}{quote}"),
                     ..error
@@ -127,57 +149,22 @@ impl RestClient {
     /// Returns `None` if WooCommerce itself says that the order does not exist. A proxy's 404 is
     /// an error.
     async fn find_order(&self, order_id: &str) -> Result<Option<String>, ShopError> {
-        let (url, response) = self.send(&api::one(order_id), None).await?;
+        let response = self.send(&api::one(order_id), None).await?;
         if response.status == 404 && response.body.contains(api::NO_ORDER) {
             return Ok(None);
         }
         // A plugin that crashes on one order must not keep the others from being fetched.
-        check_status(&url, &response).map_err(|error| match response.status {
+        let checked = self.check(&response).await;
+        checked.map_err(|error| match response.status {
             500 => ShopError {
                 kind: ShopErrorKind::BadResponse,
-                ..error
+                message: format!("for the order {order_id}, {error}"),
             },
             _ => error,
         })?;
         api::order(&response.body)
             .map(Some)
             .ok_or_else(|| unexpected_body(&response.body))
-    }
-
-    /// Adds all pages of a collection to `catalogue`. Pages shift when a product is deleted, and a
-    /// product that was listed twice would get its delta twice.
-    async fn list_products(
-        &self,
-        collection: &str,
-        catalogue: &mut BTreeMap<i64, Listed>,
-        progress: Progress<'_>,
-    ) -> Result<(), ShopError> {
-        let mut page = 1;
-        loop {
-            let path = stock::listing(collection, &format!("page={page}"));
-            let listed = self
-                .get(&path, |body| stock::parse(body, &self.settings))
-                .await?;
-            let is_last = listed.len() < stock::PAGE;
-            let known = catalogue.len();
-            catalogue.extend(
-                listed
-                    .into_iter()
-                    .map(|listed| (listed.product.id.id, listed)),
-            );
-            progress(catalogue.len());
-            if is_last {
-                return Ok(());
-            }
-            if catalogue.len() == known {
-                let message = "the shop returns the same products for every page".to_owned();
-                return Err(ShopError {
-                    kind: ShopErrorKind::BadResponse,
-                    message,
-                });
-            }
-            page += 1;
-        }
     }
 }
 
@@ -199,27 +186,38 @@ impl ShopApi for RestClient {
         since: Timestamp,
         page_size: i32,
         page: u32,
-    ) -> ShopResult<Vec<String>> {
-        self.get(&api::changes(since, page_size, page), api::orders)
-            .await
+    ) -> ShopResult<ChangedOrders> {
+        let list = api::changes(since);
+        let size = usize::try_from(page_size).unwrap_or(LARGEST_PAGE);
+        let page = self
+            .page_of_orders(&list, size, page as usize, api::orders)
+            .await?;
+        Ok(page.into())
     }
 
-    async fn stages(&self, order_ids: &[String]) -> ShopResult<Vec<(String, Stage)>> {
-        let statuses = self
-            .get(&api::statuses_of(order_ids), api::statuses)
+    async fn stages(&self, order_ids: &[String]) -> ShopResult<Vec<OrderStage>> {
+        let list = api::statuses_of(order_ids);
+        let page = self
+            .page_of_orders(&list, order_ids.len(), 1, api::statuses)
             .await?;
-        Ok(statuses
-            .into_iter()
-            .map(|(id, status)| (id, self.settings.stage_of(&status)))
-            .collect())
+
+        let stages = page.listed.into_iter().map(|order| OrderStage {
+            stage: self.settings.stage_of(&order.status),
+            order_id: order.id,
+            modified_at: order.modified_at,
+        });
+        Ok(stages.collect())
     }
 
     async fn deleted_orders(&self, since: Timestamp) -> ShopResult<Vec<String>> {
-        let listed = self.get(&api::trashed(since), api::statuses).await?;
-        Ok(listed
+        let page = self
+            .page_of_orders(&api::trashed(since), LARGEST_PAGE, 1, api::statuses)
+            .await?;
+        Ok(page
+            .listed
             .into_iter()
-            .filter(|(_, status)| status == "trash")
-            .map(|(id, _)| id)
+            .filter(|order| order.status == "trash")
+            .map(|order| order.id)
             .collect())
     }
 
@@ -228,7 +226,7 @@ impl ShopApi for RestClient {
             return Ok(Some(order));
         }
         // A shop whose database is failing says of every order that it does not exist.
-        if self.get(api::ANY, api::statuses).await?.is_empty() {
+        if !self.has_any_order().await? {
             return Ok(None);
         }
         // It may have recovered between the two requests.
@@ -317,9 +315,17 @@ impl ShopApi for RestClient {
     async fn order_numbers(&self, day: NaiveDate) -> ShopResult<Vec<String>> {
         let mut numbers = Vec::new();
         for page in 1..=MAX_PAGES {
-            let found = self.get(&api::from_day(day, page), api::numbers).await?;
-            let is_last = found.len() < 100 || found.last() == numbers.last();
-            numbers.extend(found);
+            let found = self
+                .page_of_orders(
+                    &api::from_day(day),
+                    LARGEST_PAGE,
+                    page as usize,
+                    api::numbers,
+                )
+                .await?;
+            let is_full = found.listed.len() + found.unlisted.len() >= LARGEST_PAGE;
+            let is_last = !is_full || found.listed.last() == numbers.last();
+            numbers.extend(found.listed);
             if is_last {
                 break;
             }
@@ -327,44 +333,23 @@ impl ShopApi for RestClient {
         Ok(numbers)
     }
 
-    async fn products(&self, progress: Progress<'_>) -> ShopResult<Vec<Product>> {
-        let mut catalogue = BTreeMap::new();
-        self.list_products(&stock::collection(None), &mut catalogue, progress)
-            .await?;
-        let parents: Vec<i64> = catalogue
-            .iter()
-            .filter(|(_, listed)| listed.product.has_variations)
-            .map(|(id, _)| *id)
-            .collect();
-        if parents.is_empty() {
-            return Ok(stock::products(catalogue));
-        }
-        match self
-            .list_products(stock::ALL_VARIATIONS, &mut catalogue, progress)
-            .await
-        {
-            // An older shop responds with 404, and takes one request for each product.
-            Err(error) if error.kind == ShopErrorKind::BadResponse => {
-                for parent in parents {
-                    self.list_products(&stock::collection(Some(parent)), &mut catalogue, progress)
-                        .await?;
-                }
-            }
-            listed => listed?,
-        }
-        Ok(stock::products(catalogue))
+    async fn products(&self, progress: Progress<'_>) -> ShopResult<Catalogue> {
+        self.catalogue(progress).await
     }
 
     async fn products_by_id(&self, parent: Option<i64>, ids: &[i64]) -> ShopResult<Vec<Product>> {
         let ids: Vec<String> = ids.iter().map(i64::to_string).collect();
-        let path = stock::listing(
-            &stock::collection(parent),
-            &format!("include={}", ids.join(",")),
-        );
-        let listed = self
-            .get(&path, |body| stock::parse(body, &self.settings))
+        let selection = format!("include={}", ids.join(","));
+        let entries = self
+            .entries(&stock::collection(parent), &selection, stock::PAGE)
             .await?;
-        Ok(listed.into_iter().map(|listed| listed.product).collect())
+
+        // An unreadable product is not written, and the next listing reports it.
+        let readable = entries.into_iter().filter_map(|entry| match entry {
+            Entry::Readable(listed) => Some(listed.product),
+            Entry::Unreadable(_) => None,
+        });
+        Ok(readable.collect())
     }
 
     async fn adjust_stock(
@@ -374,7 +359,38 @@ impl ShopApi for RestClient {
     ) -> ShopResult<Vec<Adjusted>> {
         let path = format!("{}/batch", stock::collection(parent));
         let body = self.post(&path, stock::batch(deltas)).await?;
-        stock::adjusted(&body, deltas).ok_or_else(|| unexpected_body(&body))
+
+        let ids = deltas.iter().map(|(id, _)| *id);
+        let results = stock::batch_results(&body, ids, |product| {
+            stock::quantity(product).ok_or_else(|| "it keeps no stock of the product".to_owned())
+        });
+        results.ok_or_else(|| unexpected_body(&body))
+    }
+
+    async fn price_settings(&self) -> ShopResult<PriceSettings> {
+        let (currency, charges_taxes) = self
+            .get(&price::settings("general"), price::currency_and_taxes)
+            .await?;
+
+        let basis = if charges_taxes {
+            self.get(&price::settings("tax"), price::basis).await?
+        } else {
+            PriceBasis::Untaxed
+        };
+        Ok(PriceSettings { currency, basis })
+    }
+
+    async fn set_regular_prices(
+        &self,
+        parent: Option<i64>,
+        prices: &[(i64, Decimal)],
+    ) -> ShopResult<Vec<Repriced>> {
+        let path = format!("{}/batch", stock::collection(parent));
+        let body = self.post(&path, price::batch(prices)).await?;
+
+        let ids = prices.iter().map(|(id, _)| *id);
+        let results = stock::batch_results(&body, ids, |product| Ok(price::of_product(product)));
+        results.ok_or_else(|| unexpected_body(&body))
     }
 }
 
@@ -390,7 +406,8 @@ fn transport_error(failure: &Failure) -> ShopError {
     }
 }
 
-fn check_status(url: &Url, response: &Response) -> Result<(), ShopError> {
+/// Explains every failure but a 401, whose cause takes a further request to find.
+fn check_status(response: &Response) -> Result<(), ShopError> {
     use ShopErrorKind::{BadResponse, Denied, Overloaded, RateLimited, Unreachable};
     let header = |name: &str| {
         response
@@ -403,66 +420,63 @@ fn check_status(url: &Url, response: &Response) -> Result<(), ShopError> {
         format!(
             "the shop responds with the status {}{}; {advice}",
             response.status,
-            quote(&response.body)
+            api::quoted_error(&response.body)
         )
     };
     let (kind, message) = match response.status {
         200 | 201 => return Ok(()),
         300..=399 => {
             let target = shortened(header("location").split('?').next().unwrap_or_default());
-            (Unreachable, format!("the shop redirects to {target}: give 'shop set' its current --url"))
+            (
+                Unreachable,
+                format!("the shop redirects to {target}: give 'shop set' its current --url"),
+            )
         }
-        401 if url.scheme() == "https" && header("link").starts_with("<http://") => (
-            Unreachable,
-            "WordPress does not know that it is reached by HTTPS, and accepts no key: make its proxy send \
-             X-Forwarded-Proto, and wp-config.php read it"
-                .to_owned(),
-        ),
         // WordPress itself responds in JSON.
-        403 if api::read(&response.body).is_none() => {
-            (Unreachable, status("a firewall or a maintenance page blocks the request"))
-        }
-        401 | 403 => {
-            (Denied, status("the key has no read access: create one in WooCommerce > Settings > Advanced > REST API"))
-        }
-        404 => {
-            (BadResponse, status("the order is gone, this --url is not a WooCommerce, or its permalinks are 'plain'"))
-        }
+        403 if api::read(&response.body).is_none() => (
+            Unreachable,
+            status("a firewall or a maintenance page blocks the request"),
+        ),
+        403 => (Denied, status(auth::FORBIDDEN)),
+        404 => (
+            BadResponse,
+            status(
+                "the order is gone, this --url is not a WooCommerce, or its permalinks are 'plain'",
+            ),
+        ),
         429 => {
             let delay = retry_after(&response.headers, response.date().unwrap_or_default());
             (RateLimited(delay), status("the request will be retried"))
         }
-        500.. => (Overloaded, status("the request will be retried")),
+        500 => (
+            Overloaded,
+            status("its PHP has crashed, and its error log has the cause"),
+        ),
+        501.. => (Overloaded, status("the request will be retried")),
         _ => (BadResponse, status("check the shop")),
     };
     Err(ShopError { kind, message })
 }
 
 fn unexpected_body(body: &str) -> ShopError {
-    let quote = quote(body);
+    let quote = api::quoted_error(body);
+
     // Without a title or a message, the body was probably truncated, by our limit or by PHP's.
-    let kind = if quote.is_empty() {
-        ShopErrorKind::Overloaded
-    } else {
-        ShopErrorKind::BadResponse
-    };
+    if quote.is_empty() {
+        return ShopError {
+            kind: ShopErrorKind::Overloaded,
+            message: "the shop's response is empty, cut off or not JSON: its PHP may have run out \
+                      of time or memory"
+                .to_owned(),
+        };
+    }
+
     let message = format!(
         "the shop's response is not what was requested{quote}: is it in maintenance, or not a WooCommerce?"
     );
-    ShopError { kind, message }
-}
-
-/// The shop's own error message in parentheses, or nothing.
-fn quote(body: &str) -> String {
-    let message: String = api::error_message(body)
-        .chars()
-        .filter(|c| !c.is_control())
-        .take(200)
-        .collect();
-    if message.is_empty() {
-        message
-    } else {
-        format!(" ('{message}')")
+    ShopError {
+        kind: ShopErrorKind::BadResponse,
+        message,
     }
 }
 
@@ -486,26 +500,13 @@ mod tests {
                 "to https://new.example/: give",
             ),
             (
-                401,
-                ("link", "<http://shop.example/wp-json/>"),
-                denied,
-                Unreachable,
-                "reached by HTTPS",
-            ),
-            (
-                401,
-                ("link", "<https://shop.example/wp-json/>"),
-                denied,
-                Denied,
-                "401 ('Sorry.'); the key has no read",
-            ),
-            (
                 403,
                 ("server", "nginx"),
                 denied,
                 Denied,
-                "403 ('Sorry.'); the key has no read",
+                "403 ('Sorry.'); the key's user is no shop manager",
             ),
+            (500, ("server", "nginx"), page, Overloaded, "has crashed"),
             (403, ("server", "nginx"), page, Unreachable, "a firewall"),
             (
                 429,
@@ -531,8 +532,7 @@ mod tests {
                 body: body.to_owned(),
                 ..Response::default()
             };
-            let error =
-                check_status(&"https://shop.example".parse().unwrap(), &response).unwrap_err();
+            let error = check_status(&response).unwrap_err();
             assert!(
                 error.kind == kind && error.message.contains(expected),
                 "{error:?}"

@@ -4,7 +4,7 @@ use connector::shop::{AmbiguousLine, variant_id};
 use model::json::Json;
 use serde_json::{Value, json};
 
-use super::read::{id, id_in, list, text};
+use super::read::{id, id_in, list, number, text};
 use super::settings::{Settings, SkuEntry};
 
 /// A variation as it was bought.
@@ -19,6 +19,10 @@ impl Variation {
     pub(super) fn of(line: &Json) -> Option<Variation> {
         let choice = |entry: &Json| {
             let key = entry.text("key").filter(|key| !key.starts_with('_'))?;
+            if is_backorder_count(key, entry) {
+                return None;
+            }
+
             // Two lines without a size need not mean the same one, so they share no mapping.
             let value = if is_left_open(line, entry) {
                 format!("line {}", id(line)?)
@@ -44,6 +48,15 @@ impl Variation {
 
 fn variation_id(line: &Json) -> Option<String> {
     id_in(line, "variation_id").filter(|id| id != "0")
+}
+
+/// Whether metadata is WooCommerce's note of how many pieces were not in stock, such as
+/// `Backordered: 2`. The customer has not chosen that. Its key is in the language of the checkout.
+fn is_backorder_count(key: &str, entry: &Json) -> bool {
+    const STEMS: [&str; 4] = ["backorder", "lieferrückstand", "nachbestell", "nabestel"];
+
+    let key = key.to_lowercase();
+    STEMS.iter().any(|stem| key.contains(stem)) && number(entry, "value").is_some()
 }
 
 /// Whether metadata may be an attribute. WooCommerce stores each under its slug, such as `pa_size`.
@@ -173,6 +186,13 @@ mod tests {
             );
         }
         assert_eq!(variant_id_of(1, "_reduced_stock", "1"), "web#22");
+    }
+
+    #[test]
+    fn the_number_of_backordered_pieces_makes_no_other_variant() {
+        for key in ["Backordered", "Lieferrückstand"] {
+            assert_eq!(variant_id_of(1, key, "2"), "web#22", "{key}");
+        }
     }
 
     #[test]

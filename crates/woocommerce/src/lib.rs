@@ -7,19 +7,21 @@ use chrono::NaiveDate;
 use connector::http::Request;
 use connector::shop::{
     ApiAccess, Authentication, ShopApi, ShopConnector, ShopError, ShopGateway, Snapshot, Topic,
-    Webhook,
+    UnreadField, Webhook,
 };
 use connector::stock::Ordered;
 use connector::{Access, Failure};
 
 mod api;
 mod auth;
+mod checkout;
 mod client;
 mod goods;
 mod lines;
 mod notifier;
 mod order;
 mod parcel;
+mod price;
 mod read;
 mod refund;
 mod settings;
@@ -128,6 +130,13 @@ impl ShopConnector for WooCommerce {
         parsed
             .map(|(order, settings)| stock::ordered(&order, channel, &settings))
             .unwrap_or_default()
+    }
+
+    fn unread_fields(&self, payload: &str, settings: &str) -> Vec<UnreadField> {
+        match (snapshot::parse_json(payload), Settings::parse(settings)) {
+            (Ok(order), Ok(settings)) => checkout::unread(&order, &settings),
+            _ => Vec::new(),
+        }
     }
 
     fn api(&self, access: ApiAccess<'_>) -> Result<Box<dyn ShopApi>, ShopError> {

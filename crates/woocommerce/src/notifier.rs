@@ -7,14 +7,14 @@ use async_trait::async_trait;
 use connector::erp::Verification;
 use connector::http::{Client, Peer, nothing_changed, retry_after};
 use connector::outcome::shortened;
-use connector::shop::{Fulfilment, ShopGateway, ShopMessage, ShopOutgoing, Subject};
+use connector::shop::{Fulfilment, KEY_IN_URL, ShopGateway, ShopMessage, ShopOutgoing, Subject};
 use connector::{Access, Failure, Receipt, Settings};
 use model::json::Json;
 use model::time::Timestamp;
 use serde_json::{Value, json};
 
 use crate::api;
-use crate::auth::ApiKey;
+use crate::auth::{self, ApiKey};
 use crate::order::is_blank;
 use crate::parcel::{self, ShownIn, Write};
 
@@ -47,7 +47,7 @@ impl ShopGateway for Notifier {
     }
 
     async fn ping(&self, now: Timestamp) -> Result<(), Failure> {
-        self.get(&api::statuses_of(&["0".to_owned()]), now).await?;
+        self.get(&api::no_orders(), now).await?;
         Ok(())
     }
 
@@ -100,7 +100,7 @@ impl Notifier {
         Ok(Notifier {
             client: access.client.with_peer(Peer::Shop),
             home: url.as_str().trim_end_matches('/').to_owned(),
-            key: ApiKey::parse(key).ok_or_else(no_key)?,
+            key: ApiKey::parse(key, options[KEY_IN_URL] == true).ok_or_else(no_key)?,
             // Frozen: a retry recognises its earlier note by this text.
             heading: options["note"].as_str().unwrap_or("Shipped").to_owned(),
         })
@@ -250,6 +250,13 @@ impl Notifier {
                 .send(&self.client, sent_as, url, body, MAX_RESPONSE)
                 .await?;
         }
+        if response.status == 401 {
+            let explained = self
+                .key
+                .explain_rejection(&self.client, &self.home, &response);
+            return Err(Failure::Unauthorized(Box::pin(explained).await.message));
+        }
+
         let detail = || {
             format!(
                 "the shop returned {} '{}'",
@@ -263,9 +270,10 @@ impl Notifier {
             }
             (404, Some(json)) if json.text("code") == Some("rest_no_route") => Ok(None),
             (300..=399, _) | (404, None) => Err(not_woocommerce()),
-            (401, _) | (403, Some(_)) => Err(Failure::Unauthorized(format!(
-                "{}; the key needs the permission Read/Write",
-                detail()
+            (403, Some(_)) => Err(Failure::Unauthorized(format!(
+                "{}; {}",
+                detail(),
+                auth::FORBIDDEN
             ))),
             (400..=407 | 409..=428 | 430..=499, Some(json)) if json.text("code").is_some() => {
                 Err(Failure::Rejected(detail()))

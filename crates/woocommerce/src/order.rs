@@ -11,6 +11,7 @@ use model::order::Order;
 use serde_json::{Map, Value, json};
 
 use super::Settings;
+use super::checkout::{self, BUYER_NUMBER, LANGUAGE, REGISTRATION_NUMBER, TAX_NUMBER, VAT_NUMBER};
 use super::lines::{self, Line, Tax};
 use super::read::{id, id_in, list, text};
 use super::street::{self, Role};
@@ -47,11 +48,8 @@ pub(super) fn body(shop: &Json, channel: &str, settings: &Settings) -> Result<Va
         return Err(BLANK.to_owned());
     }
     let shipping = shop.get("shipping").unwrap_or(&Json::Null);
-    let pickup_point = [shop]
-        .into_iter()
-        .chain(list(shop, "shipping_lines"))
-        .find_map(|of| number(of, &[], PICKUP_POINT));
-    let number = |given, known| number(shop, given, known);
+    let pickup_point = checkout::pickup_point(shop, settings);
+    let number = |given, known| checkout::value(shop, given, known);
     let business = filled(json!({
         "name": text(billing, "company"),
         "registrationNumber": number(&settings.registration_number, REGISTRATION_NUMBER),
@@ -104,7 +102,7 @@ pub(super) fn body(shop: &Json, channel: &str, settings: &Settings) -> Result<Va
 
 /// The language of the checkout: a translation plugin's metadata, or Polylang's field.
 fn language(shop: &Json) -> Option<Cow<'_, str>> {
-    number(shop, &[], &["wpml_language", "trp_language"]).or_else(|| text(shop, "lang"))
+    checkout::value(shop, &[], LANGUAGE).or_else(|| text(shop, "lang"))
 }
 
 fn payment(shop: &Json, settings: &Settings) -> Value {
@@ -157,63 +155,6 @@ fn address(of: &Json, lines: &[String], pickup_point: Option<&str>) -> Value {
         "country": text(of, "country"),
         "pickupPointId": pickup_point,
     }))
-}
-
-/// The keys of company numbers in plugins and checkout fields, after [`bare`].
-const REGISTRATION_NUMBER: &[&str] =
-    &["ic", "ico", "company_wi_id", "company_id", "company_number"];
-const TAX_NUMBER: &[&str] = &["dic", "company_wi_tax", "tax_id", "tax_number"];
-const VAT_NUMBER: &[&str] = &[
-    "ic_dph",
-    "icdph",
-    "dic_dph",
-    "company_wi_vat",
-    "vat",
-    "vat_id",
-    "vat_number",
-    "eu_vat_number",
-];
-
-/// The keys of the carrier's id of a pickup point.
-const PICKUP_POINT: &[&str] = &[
-    "packetery_point_id",
-    "packeta_point_id",
-    "paczkomat_id",
-    "parcel_machine_id",
-    "pakettikauppa_pickup_point_id",
-    "pickup_point_id",
-    "delivery_point_id",
-];
-/// The keys of the buyer's own order number.
-const BUYER_NUMBER: &[&str] = &[
-    "po_number",
-    "purchase_order_number",
-    "customer_order_number",
-    "order_reference",
-];
-
-/// A value in `meta_data`: under a configured key, or else under a known one.
-fn number<'a>(shop: &'a Json, given: &[String], known: &[&str]) -> Option<Cow<'a, str>> {
-    let found = |is_wanted: &dyn Fn(&str) -> bool| {
-        let mut wanted = list(shop, "meta_data")
-            .into_iter()
-            .filter(|entry| entry.text("key").is_some_and(is_wanted));
-        wanted.find_map(|entry| text(entry, "value"))
-    };
-    found(&|key| given.iter().any(|given| given == key))
-        .or_else(|| found(&|key| known.contains(&bare(key).as_str())))
-}
-
-/// `vat_number` for `_billing_vat_number`, and for `_wc_billing/a-plugin/vat-number`.
-fn bare(key: &str) -> String {
-    let name = key
-        .rsplit('/')
-        .next()
-        .unwrap_or(key)
-        .replace('-', "_")
-        .to_ascii_lowercase();
-    let name = name.trim_start_matches('_');
-    name.strip_prefix("billing_").unwrap_or(name).to_owned()
 }
 
 /// Replaces an object whose fields are all null with null.

@@ -38,6 +38,8 @@ pub(super) struct Settings {
     pub(super) buyer_order_number: Vec<String>,
     pub(super) house_number: Vec<String>,
     pub(super) address_details: Vec<String>,
+    pub(super) pickup_point: Vec<String>,
+    pub(super) key_in_url: bool,
     pub(super) manual_refunds: ManualRefunds,
     skus: BTreeMap<String, Target>,
 }

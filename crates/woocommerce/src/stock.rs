@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use connector::outcome::shortened;
-use connector::stock::{Adjusted, Ordered, Product, ProductId, ShopStock};
+use connector::stock::{Ordered, Product, ProductId, ShopStock};
 use model::json::Json;
 use rust_decimal::Decimal;
 use serde_json::json;
@@ -11,7 +11,7 @@ use serde_json::json;
 use super::goods::{self, Variation};
 use super::read::{id, list, number, text};
 use super::settings::SkuEntry;
-use super::{Settings, api};
+use super::{Settings, api, price};
 
 /// The most products that the shop returns at once.
 pub(super) const PAGE: usize = 100;
@@ -27,15 +27,24 @@ pub(super) fn collection(parent: Option<i64>) -> String {
     format!("/wp-json/wc/v3/products{variations}")
 }
 
-/// The path that lists a collection. `selection` is `page=…` or `include=…`.
+/// The path that lists up to `size` products of a collection. `selection` is `page=…` or
+/// `include=…`.
 ///
 /// Translation plugins add the field `lang`.
-pub(super) fn listing(collection: &str, selection: &str) -> String {
-    let fields = "id,parent_id,type,sku,manage_stock,stock_quantity,attributes,lang";
+pub(super) fn listing(collection: &str, selection: &str, size: usize) -> String {
+    let fields = "id,parent_id,type,sku,manage_stock,stock_quantity,regular_price,sale_price,\
+                  attributes,lang";
     let nonce = api::nonce();
     format!(
-        "{collection}?{selection}&per_page={PAGE}&orderby=id&order=asc&_fields={fields}&_={nonce}"
+        "{collection}?{selection}&per_page={size}&orderby=id&order=asc&_fields={fields}&_={nonce}"
     )
+}
+
+/// One element of a listing.
+pub(super) enum Entry {
+    Readable(Box<Listed>),
+    /// Holds the product's SKU or `#id`, if at least that can be read.
+    Unreadable(Option<String>),
 }
 
 /// A product or a variation as the shop lists it.
@@ -49,13 +58,20 @@ pub(super) struct Listed {
     sku_entry: Option<SkuEntry>,
 }
 
-/// Parses a listing. `None` if it or any of its entries is unreadable.
-pub(super) fn parse(body: &str, settings: &Settings) -> Option<Vec<Listed>> {
-    api::read(body)?
-        .as_array()?
-        .iter()
-        .map(|entry| listed(entry, settings))
-        .collect()
+/// Parses a listing. `None` if the body is no list.
+pub(super) fn parse(body: &str, settings: &Settings) -> Option<Vec<Entry>> {
+    let body = api::read(body)?;
+    let entries = body.as_array()?.iter();
+    Some(entries.map(|entry| parse_entry(entry, settings)).collect())
+}
+
+fn parse_entry(entry: &Json, settings: &Settings) -> Entry {
+    if let Some(listed) = listed(entry, settings) {
+        return Entry::Readable(Box::new(listed));
+    }
+
+    let sku = text(entry, "sku").map(|sku| shortened(&sku));
+    Entry::Unreadable(sku.or_else(|| Some(format!("#{}", id(entry)?))))
 }
 
 fn listed(entry: &Json, settings: &Settings) -> Option<Listed> {
@@ -92,9 +108,11 @@ fn listed(entry: &Json, settings: &Settings) -> Option<Listed> {
             id: ProductId { parent, id },
             sku,
             stock,
+            price: price::of_product(entry),
             language: text(entry, "lang").map(String::from),
             has_variations: kind.starts_with("variable"),
             has_open_choice: false,
+            is_unmapped: false,
         },
         uses_parent: entry.text("manage_stock") == Some("parent"),
         attributes: list(entry, "attributes")
@@ -105,12 +123,11 @@ fn listed(entry: &Json, settings: &Settings) -> Option<Listed> {
     })
 }
 
-fn quantity(entry: &Json) -> Option<Decimal> {
+pub(super) fn quantity(entry: &Json) -> Option<Decimal> {
     number(entry, "stock_quantity")
 }
 
-/// The products of a whole catalogue. A variation that draws on its parent's quantity is left out,
-/// and so is a parent that has no quantity.
+/// The products of a whole catalogue. A parent that has no quantity is left out.
 pub(super) fn products(mut catalogue: BTreeMap<i64, Listed>) -> Vec<Product> {
     let sharing: Vec<Product> = catalogue
         .values()
@@ -146,16 +163,13 @@ pub(super) fn products(mut catalogue: BTreeMap<i64, Listed>) -> Vec<Product> {
                 .clone()
                 .or_else(|| parent?.product.language.clone()),
             has_open_choice,
-            stock: match product.stock {
-                ShopStock::Quantity(_) if is_ambiguous => ShopStock::Unmapped,
-                stock => stock,
-            },
+            is_unmapped: is_ambiguous,
             ..product.clone()
         }
     };
     catalogue
         .values()
-        .filter(|listed| !listed.uses_parent && !is_container(listed))
+        .filter(|listed| !is_container(listed))
         .map(with_parent)
         .collect()
 }
@@ -170,22 +184,30 @@ pub(super) fn batch(deltas: &[(i64, i64)]) -> String {
     json!({ "update": update }).to_string()
 }
 
-/// Parses the response to a batch. `None` unless it has a result for each delta.
-pub(super) fn adjusted(body: &str, deltas: &[(i64, i64)]) -> Option<Vec<Adjusted>> {
+/// Parses the response to a batch: for each of the `ids`, what `read` finds in the updated product,
+/// or the shop's reason for a rejection. `None` unless the response has a result for each.
+pub(super) fn batch_results<T>(
+    body: &str,
+    ids: impl Iterator<Item = i64>,
+    read: impl Fn(&Json) -> Result<T, String>,
+) -> Option<Vec<Result<T, String>>> {
     let body = api::read(body)?;
     let entries = list(&body, "update");
-    let result = |(wanted, _): &(i64, i64)| {
+
+    let mut results = Vec::new();
+    for wanted in ids {
         let entry = entries
             .iter()
             .find(|entry| id(entry) == Some(wanted.to_string()))?;
-        Some(match entry.get("error") {
+
+        results.push(match entry.get("error") {
             Some(error) => Err(shortened(
                 error.text("message").unwrap_or("it gave no reason"),
             )),
-            None => quantity(entry).ok_or_else(|| "it keeps no stock of the product".to_owned()),
-        })
-    };
-    deltas.iter().map(result).collect()
+            None => read(entry),
+        });
+    }
+    Some(results)
 }
 
 /// Each readable product line of an order.

@@ -92,6 +92,23 @@ pub(super) fn lines(order: &Json, role: Role, settings: &Settings) -> Vec<String
     lines
 }
 
+/// Whether [`lines`] reads the checkout field with this key.
+pub(super) fn reads(key: &str, settings: &Settings) -> bool {
+    let (owner, name) = split_key(key);
+
+    let mut configured = settings
+        .house_number
+        .iter()
+        .chain(&settings.address_details);
+    let is_configured = configured.any(|key| split_key(key).1 == name);
+
+    let is_known = [HOUSE_NUMBER, HOUSE_NUMBER_SUFFIX, DETAILS]
+        .iter()
+        .any(|names| names.contains(&name.as_str()));
+
+    is_configured || (is_known && owner.is_some())
+}
+
 /// The checkout fields of one address.
 struct Fields {
     number: Option<String>,

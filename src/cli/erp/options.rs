@@ -2,7 +2,7 @@
 
 use clap::builder::PossibleValuesParser;
 use clap::parser::ValueSource;
-use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, Error, FromArgMatches};
 use order_service::connectors::{Driver, driver, drivers};
 use order_service::id::TenantId;
 use order_service::store::connection::{Connection, Destination};
@@ -10,9 +10,10 @@ use order_service::store::connection::{Connection, Destination};
 use crate::cli::CliError;
 use crate::cli::connection::reject_unsupported;
 
-const KIND: &str = "kind";
-const URL: &str = "url";
-const SECRET_ENV: &str = "secret-env";
+pub(super) const KIND: &str = "kind";
+pub(super) const URL: &str = "url";
+pub(super) const SECRET_ENV: &str = "secret-env";
+pub(super) const ALLOW_PRIVATE: &str = "allow-private";
 
 /// The parsed options, for any kind of ERP.
 pub(super) struct ErpOptions(ArgMatches);
@@ -29,7 +30,7 @@ impl Args for ErpOptions {
         command
             .arg(kind)
             .args(all_options().into_iter().map(|(option, kinds)| {
-                let option = option.help_heading(format!("Options of {}", kinds.join(" and ")));
+                let option = option.help_heading(help_heading(&kinds));
                 if !option.is_required_set() {
                     return option;
                 }
@@ -47,9 +48,14 @@ impl Args for ErpOptions {
     }
 }
 
+/// The heading of the options that these kinds of ERP have.
+pub(super) fn help_heading(kinds: &[&str]) -> String {
+    format!("Options of {}", kinds.join(" and "))
+}
+
 /// Each option with the kinds of ERP that have it. Kinds that share an option must agree on its
 /// type.
-fn all_options() -> Vec<(Arg, Vec<&'static str>)> {
+pub(super) fn all_options() -> Vec<(Arg, Vec<&'static str>)> {
     let mut options: Vec<(Arg, Vec<&'static str>)> = Vec::new();
     for driver in drivers() {
         for option in options_of(&*driver) {
@@ -65,7 +71,7 @@ fn all_options() -> Vec<(Arg, Vec<&'static str>)> {
     options
 }
 
-fn options_of(driver: &dyn Driver) -> Vec<Arg> {
+pub(super) fn options_of(driver: &dyn Driver) -> Vec<Arg> {
     let option = |name, value, help| {
         Arg::new(name)
             .long(name)
@@ -80,6 +86,10 @@ fn options_of(driver: &dyn Driver) -> Vec<Arg> {
             "NAME",
             "The variable that holds the secret; its name begins with ORDERS_SECRET_",
         ),
+        Arg::new(ALLOW_PRIVATE)
+            .long(ALLOW_PRIVATE)
+            .action(ArgAction::SetTrue)
+            .help("Allow this ERP a private or loopback address, and plain HTTP"),
     ];
     let own = driver.declare(Command::new(driver.name()));
 
@@ -103,6 +113,23 @@ impl FromArgMatches for ErpOptions {
 }
 
 impl ErpOptions {
+    /// Parses arguments that have not come from the command line.
+    pub(super) fn from_arguments(arguments: Vec<String>) -> Result<ErpOptions, CliError> {
+        let command = ErpOptions::augment_args(Command::new("erp set").no_binary_name(true));
+
+        let matches = command.try_get_matches_from(arguments).map_err(|error| {
+            // The first paragraph is the cause. The usage that follows is of another command.
+            let message = error.to_string();
+            let cause = message.split("\n\n").next().unwrap_or_default();
+            let words: Vec<&str> = cause
+                .trim_start_matches("error:")
+                .split_whitespace()
+                .collect();
+            words.join(" ")
+        })?;
+        Ok(ErpOptions(matches))
+    }
+
     /// Builds the connection. Fails on options that its kind does not have.
     pub(super) fn connection(&self, tenant: &TenantId) -> Result<Connection, CliError> {
         let text = |name| self.0.get_one::<String>(name).cloned();
@@ -121,6 +148,7 @@ impl ErpOptions {
         Ok(Connection {
             url: text(URL),
             secret_name: text(SECRET_ENV),
+            allow_private: self.0.get_flag(ALLOW_PRIVATE),
             options,
             ..bare
         })

@@ -4,16 +4,21 @@ use actix_web::rt::System;
 use chrono::NaiveDate;
 use clap::Args;
 use connector::http::{Client, Peer, Request};
-use connector::shop::{ShopApi, ShopConnector, ShopError, WebhookStatus, WebhookTarget};
+use connector::shop::{
+    KEY_IN_URL, ShopApi, ShopConnector, ShopError, WebhookStatus, WebhookTarget,
+};
 use order_service::config::Config;
 use order_service::db::Db;
 use order_service::store::connection::{self, Connection};
 use order_service::store::shop::{self, Shop};
 use order_service::workers::inbox::ShopApis;
-use serde_json::json;
+use serde_json::{Map, Value};
 use url::Url;
 
-use super::{Set, ShopName, check_secret, destination, platforms, prepare, save, second_channel};
+use super::{
+    Set, ShopName, check_secret, destination, has_key_in_url, platforms, prepare, save,
+    second_channel,
+};
 use crate::cli::{self, CliError, printable, report};
 
 #[derive(Args)]
@@ -30,13 +35,23 @@ pub(crate) struct Connect {
     /// begins with `ORDERS_SECRET_`.
     #[arg(long, value_name = "NAME")]
     api_key_env: String,
+    /// Allow this shop a private or loopback address, and plain HTTP. That lasts while --url stays
+    /// the same.
+    #[arg(long)]
+    allow_private: bool,
+    /// Send the API key in every URL, for a host that removes the Authorization header. The shop's
+    /// access logs then have the key. This lasts until --key-in-url=false.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1)]
+    #[arg(require_equals = true, default_missing_value = "true")]
+    key_in_url: Option<bool>,
     /// The URL at which the shop reaches this service, such as <https://orders.example>.
     #[arg(long, value_name = "URL", value_parser = base_url)]
     public_url: String,
     /// The variable that holds the webhook secret. Default: a secret derived from the API key.
     #[arg(long, value_name = "NAME")]
     secret_env: Option<String>,
-    /// Import orders placed since this date (UTC), such as 2026-12-01. Default: today.
+    /// Import orders placed since this date (UTC), such as 2026-12-01. Default: today, from
+    /// midnight on.
     #[arg(long, value_name = "DAY")]
     from: Option<NaiveDate>,
     /// Shop-specific settings as a JSON object; see docs/guides/woocommerce.md.
@@ -121,6 +136,11 @@ pub(super) fn run(config: &Config, db: &mut Db, args: &Connect) -> Result<(), Cl
         "shop '{}' is registered, and polled for orders",
         shop.channel
     ));
+    if let Some(day) = connector.first_day(&shop.settings)? {
+        report(format!(
+            "all orders that were placed since {day}, 00:00 UTC, are imported"
+        ));
+    }
     if !args.skip_url_check {
         system.block_on(check_url(config, connector, &shop, target))?;
     }
@@ -144,7 +164,7 @@ pub(super) fn run(config: &Config, db: &mut Db, args: &Connect) -> Result<(), Cl
         )
         .into());
     }
-    enable_notifications(config, db, args)?;
+    enable_notifications(config, db, args, &shop)?;
     report(format!(
         "the shop is connected, and its webhooks go to {url}"
     ));
@@ -166,6 +186,11 @@ async fn channel_of_same_shop(
 
 /// The options of `shop set`, with a known shop's values for those that are omitted.
 fn registration(args: &Connect, known: Option<Shop>) -> Set {
+    // The permission was given for one address, and does not pass to another.
+    let is_already_allowed = known
+        .as_ref()
+        .is_some_and(|known| known.allow_private && known.url.as_ref() == Some(&args.url));
+
     let (secret_name, settings) = known
         .map(|known| (known.secret_name, known.settings))
         .unzip();
@@ -175,6 +200,8 @@ fn registration(args: &Connect, known: Option<Shop>) -> Set {
         secret_env: args.secret_env.clone().or(secret_name).unwrap_or_default(),
         url: Some(args.url.clone()),
         api_key_env: Some(args.api_key_env.clone()),
+        allow_private: args.allow_private || is_already_allowed,
+        key_in_url: args.key_in_url,
         from: args.from,
         dry_run: args.dry_run,
         settings: args
@@ -257,7 +284,12 @@ async fn check_url(
     .into())
 }
 
-fn enable_notifications(config: &Config, db: &mut Db, args: &Connect) -> Result<(), CliError> {
+fn enable_notifications(
+    config: &Config,
+    db: &mut Db,
+    args: &Connect,
+    shop: &Shop,
+) -> Result<(), CliError> {
     let tenant = &args.shop_name.tenant;
     let destination = destination(&args.shop_name)?;
     let known = connection::find(db, tenant, destination)?;
@@ -268,18 +300,35 @@ fn enable_notifications(config: &Config, db: &mut Db, args: &Connect) -> Result<
         ));
         return Ok(());
     }
-    let options = match (&args.note, known) {
-        (Some(note), _) => json!({ "note": note }).to_string(),
-        (None, Some(known)) => known.options,
-        (None, None) => "{}".to_owned(),
+
+    let mut options: Map<String, Value> = match known {
+        Some(known) => serde_json::from_str(&known.options)?,
+        None => Map::new(),
     };
+    if let Some(note) = &args.note {
+        options.insert("note".to_owned(), note.as_str().into());
+    }
+    if has_key_in_url(shop) {
+        options.insert(KEY_IN_URL.to_owned(), true.into());
+    } else {
+        options.remove(KEY_IN_URL);
+    }
+
     let wanted = Connection {
         url: Some(args.url.clone()),
         secret_name: Some(args.api_key_env.clone()),
-        options,
+        allow_private: shop.allow_private,
+        options: Value::from(options).to_string(),
         ..Connection::new(tenant, destination, &args.kind)
     };
-    cli::connection::set(config, db, &wanted)?;
+    cli::connection::save(config, db, &wanted)?;
+
+    // The service has the API key if it has accepted a ping with the secret that is derived from it.
+    let is_key_tested = !args.skip_url_check && shop.secret_variable() == args.api_key_env;
+    if !is_key_tested {
+        cli::connection::advise_restart(&args.api_key_env);
+    }
+
     report("shipments and cancellations are reported to the shop, which mails its customers");
     Ok(())
 }

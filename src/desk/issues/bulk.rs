@@ -225,6 +225,9 @@ fn of_shop_issues(issue: &ShopIssuesView, action: Action) -> Selected {
         Action::Close if issue.is_being_retried() => {
             Some("It is retried automatically, and closing would discard it.")
         }
+        Action::Close if !issue.questions().is_empty() && issue.open.order_id.is_none() => {
+            Some("It has a question. Answer it in the list of issues.")
+        }
         Action::Close if !issue.questions().is_empty() => {
             Some("It has a question. Answer it on the order's page.")
         }

@@ -282,7 +282,9 @@ fn topic(code: IssueCode) -> &'static str {
             "The books differ"
         }
         C::SettingMissing => "The ERP connection lacks a setting",
-        C::InvoicingIncomplete | C::InvoiceMissing => "An invoice needs attention",
+        C::InvoicingIncomplete | C::InvoiceMissing | C::InvoiceNotSent => {
+            "An invoice needs attention"
+        }
         C::DeliveryDiffers
         | C::ShipmentMissing
         | C::ExcessDelivery
@@ -291,7 +293,12 @@ fn topic(code: IssueCode) -> &'static str {
         | C::GoodsReturned
         | C::GoodsStopped
         | C::ParcelNotRecorded => "A delivery needs attention",
+        C::LostInShop => "The shop has lost data",
+        C::ApiKeyNotReceived | C::OrderNotListed => "The shop's orders cannot be fetched",
+        C::CheckoutFieldUnread => "A field of the checkout does not reach the ERP",
         C::ReportInvalid => "The ERP's report cannot be used",
         C::StockUnknown | C::StockRejected => "Some stock is not synced",
+        C::PricesWaiting => "Prices wait for approval",
+        C::PricesSkipped => "Some prices are not synced",
     }
 }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use diesel::dsl::{max, sql};
+use diesel::dsl::{exists, max, sql};
 use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
 use diesel::sql_types::Bool;
@@ -199,6 +199,14 @@ pub fn latest(db: &mut Db, key: &OrderKey) -> Result<Option<Event>, DbError> {
         .select(Event::as_select())
         .first(conn)
         .optional())?)
+}
+
+/// Whether a webhook event about an order has arrived after this moment.
+pub fn has_webhook_after(db: &mut Db, key: &OrderKey, moment: Timestamp) -> Result<bool, DbError> {
+    let later = of_order!(events, key)
+        .filter(events::source.eq(Source::Webhook))
+        .filter(events::received_at.gt(moment));
+    Ok(on_db!(db, conn => diesel::select(exists(later)).get_result(conn))?)
 }
 
 /// When the last stored event of a shop arrived.

@@ -55,6 +55,40 @@ pub fn holding_stock(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<String>
     Ok(found.into_iter().flatten().collect())
 }
 
+/// The shop's ids of the imported orders that it has changed last, newest change first. Only
+/// orders that still have their snapshot count, and none that is deleted or has an open issue.
+pub fn last_changed(
+    db: &mut Db,
+    shop: &Shop,
+    offset: i64,
+    limit: i64,
+) -> Result<Vec<String>, DbError> {
+    Ok(on_db!(db, conn => shop_orders::table
+        .filter(shop_orders::tenant_id.eq(&shop.tenant_id))
+        .filter(shop_orders::forget_at.is_not_null())
+        .filter(shop_orders::channel.eq(&shop.channel))
+        .filter(shop_orders::identity.is_not_null())
+        .filter(shop_orders::deleted_at.is_null())
+        .filter(shop_orders::modified_at.is_not_null())
+        .order((shop_orders::modified_at.desc(), shop_orders::external_order_id))
+        .select(shop_orders::external_order_id)
+        .offset(offset)
+        .limit(limit)
+        .load(conn))?)
+}
+
+/// The last `limit` snapshots that have arrived from a shop, as far as they are still kept.
+pub fn last_received(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<String>, DbError> {
+    Ok(on_db!(db, conn => shop_orders::table
+        .filter(shop_orders::tenant_id.eq(&shop.tenant_id))
+        .filter(shop_orders::channel.eq(&shop.channel))
+        .filter(shop_orders::snapshot.is_not_null())
+        .order(shop_orders::received_at.desc())
+        .select(shop_orders::snapshot.assume_not_null())
+        .limit(limit)
+        .load(conn))?)
+}
+
 /// Inserts or replaces the row of an order.
 pub fn save(db: &mut Db, key: &OrderKey, row: &ShopOrder) -> Result<(), DbError> {
     let key = (

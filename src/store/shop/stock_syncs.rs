@@ -1,4 +1,5 @@
-//! The table `stock_syncs`: which shops get stock levels, and the lease of each one's round.
+//! The table `stock_syncs`: which shops get stock levels or prices, and the lease of each one's
+//! round. A sync is *enabled* if either of the two is.
 
 use std::time::Duration;
 
@@ -17,8 +18,15 @@ pub struct StockSync {
     pub tenant_id: TenantId,
     /// The shop's channel. If it is empty, rounds only read the ERP, for clients of the API.
     pub channel: String,
+    /// Whether its rounds sync stock levels.
+    #[diesel(column_name = enabled)]
+    pub stock_enabled: bool,
     /// The pieces of each SKU that the shop is not offered.
     pub buffer: i32,
+    /// Whether its rounds sync regular prices.
+    pub prices_enabled: bool,
+    /// The largest change of a price that needs no approval, in percent.
+    pub price_limit: i32,
     /// When it was last enabled.
     pub enabled_at: Timestamp,
     /// When a round last completed without an error.
@@ -64,8 +72,8 @@ pub struct Ending {
     pub pause: Duration,
 }
 
-/// Enables or resumes a sync, or changes its buffer. The time of the next round stays, because it may be the
-/// end of a lease or of a settle window.
+/// Enables or resumes the sync of stock levels, or changes its buffer. The time of the next round
+/// stays, because it may be the end of a lease or of a settle window.
 pub fn enable(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -88,8 +96,52 @@ pub fn enable(
     Ok(())
 }
 
-/// Disables a sync. A running round stops before its next write. Returns `false` if it was not
-/// enabled.
+/// Like [`enable`], for prices. `limit` is the [`StockSync::price_limit`].
+pub fn enable_prices(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    channel: &str,
+    limit: i32,
+) -> Result<(), DbError> {
+    let now = db.now()?;
+    let new_row = (
+        syncs::tenant_id.eq(tenant_id),
+        syncs::channel.eq(channel),
+        syncs::next_round_at.eq(now),
+        syncs::enabled.eq(false),
+        syncs::buffer.eq(0),
+    );
+    let settings = (
+        syncs::price_limit.eq(limit),
+        syncs::prices_enabled.eq(true),
+        syncs::enabled_at.eq(now),
+        syncs::paused_at.eq(None::<Timestamp>),
+    );
+
+    on_db!(db, conn => diesel::insert_into(syncs::table)
+        .values((new_row, settings))
+        .on_conflict((syncs::tenant_id, syncs::channel))
+        .do_update()
+        .set(settings)
+        .execute(conn))?;
+    Ok(())
+}
+
+/// Like [`disable`], for prices.
+pub(crate) fn disable_prices(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    channel: &str,
+) -> Result<bool, DbError> {
+    let row = syncs::table
+        .find((tenant_id, channel))
+        .filter(syncs::prices_enabled.eq(true));
+    let update = diesel::update(row).set(syncs::prices_enabled.eq(false));
+    Ok(on_db!(db, conn => update.execute(conn))? == 1)
+}
+
+/// Disables the sync of stock levels. A running round stops before its next write. Returns `false`
+/// if it was not enabled.
 pub(crate) fn disable(db: &mut Db, tenant_id: &TenantId, channel: &str) -> Result<bool, DbError> {
     let row = syncs::table
         .find((tenant_id, channel))
@@ -105,33 +157,40 @@ pub fn set_paused(
     channel: &str,
     paused_at: Option<Timestamp>,
 ) -> Result<bool, DbError> {
-    let row = syncs::table
-        .find((tenant_id, channel))
-        .filter(syncs::enabled.eq(true));
+    let row = syncs::table.find((tenant_id, channel)).filter(is_enabled());
     Ok(
         on_db!(db, conn => diesel::update(row).set(syncs::paused_at.eq(paused_at)).execute(conn))?
             == 1,
     )
 }
 
+/// Selects the syncs of stock levels, of prices, or of both.
+#[diesel::dsl::auto_type(no_type_alias)]
+fn is_enabled() -> _ {
+    syncs::enabled.eq(true).or(syncs::prices_enabled.eq(true))
+}
+
 /// Selects the syncs that are enabled and not paused.
 #[diesel::dsl::auto_type(no_type_alias)]
 fn is_active() -> _ {
-    syncs::enabled.eq(true).and(syncs::paused_at.is_null())
+    syncs::enabled
+        .eq(true)
+        .or(syncs::prices_enabled.eq(true))
+        .and(syncs::paused_at.is_null())
 }
 
 /// The enabled syncs of a tenant, ordered by channel.
 pub fn of_tenant(db: &mut Db, tenant_id: &TenantId) -> Result<Vec<StockSync>, DbError> {
     let enabled = syncs::table
         .filter(syncs::tenant_id.eq(tenant_id))
-        .filter(syncs::enabled.eq(true));
+        .filter(is_enabled());
     Ok(on_db!(db, conn => enabled.order(syncs::channel).select(StockSync::as_select()).load(conn))?)
 }
 
 /// The enabled syncs, ordered by tenant and channel.
 pub fn all(db: &mut Db) -> Result<Vec<StockSync>, DbError> {
     let enabled = syncs::table
-        .filter(syncs::enabled.eq(true))
+        .filter(is_enabled())
         .order((syncs::tenant_id, syncs::channel));
     Ok(on_db!(db, conn => enabled.select(StockSync::as_select()).load(conn))?)
 }
@@ -162,8 +221,8 @@ pub fn claim(db: &mut Db, sync: &StockSync, hold: Duration) -> Result<Option<Lea
     }))
 }
 
-/// Extends a lease to `hold` from now. Returns `false` if it is lost, or the sync is disabled
-/// or paused.
+/// Extends a lease to `hold` from now. Returns `false` if it is lost, if the sync is paused, or if
+/// a part with which the round began has been disabled.
 pub fn renew(
     db: &mut Db,
     Lease { sync, token, .. }: &Lease,
@@ -171,7 +230,12 @@ pub fn renew(
 ) -> Result<bool, DbError> {
     let until = db.now()? + hold;
     let row = syncs::table.find((&sync.tenant_id, &sync.channel));
-    let leased = row.filter(syncs::lease_token.eq(token)).filter(is_active());
+    let keeps_stock = syncs::enabled.eq_any([true, sync.stock_enabled]);
+    let keeps_prices = syncs::prices_enabled.eq_any([true, sync.prices_enabled]);
+    let leased = row
+        .filter(syncs::lease_token.eq(token))
+        .filter(syncs::paused_at.is_null())
+        .filter(keeps_stock.and(keeps_prices));
     Ok(
         on_db!(db, conn => diesel::update(leased).set(syncs::next_round_at.eq(until)).execute(conn))?
             == 1,

@@ -301,6 +301,7 @@ impl Ours {
         let capabilities = connectors::capabilities(db, tenant_id)?;
         let has_order_changed = order.version != self.row.version;
 
+        let mut lacks_only_mail = false;
         let progress = match &self.sale {
             None => BookkeepingProgress::COMPLETE,
             Some(_) if has_order_changed => BookkeepingProgress::Waiting,
@@ -314,12 +315,18 @@ impl Ours {
                     sale,
                     comparison,
                 };
-                compared.queue_bookkeeping(db, &options, retention)?
+                let progress = compared.queue_bookkeeping(db, &options, retention)?;
+
+                // Any dead letter but that of the bookkeeping keeps the bookkeeping waiting.
+                lacks_only_mail =
+                    progress != BookkeepingProgress::Waiting && compared.lacks_only_mail(&options);
+                progress
             }
         };
 
         // The bookkeeping may just have withdrawn the order's only dead letter.
         let has_dead_letter = self.backlog == ErpBacklog::DeadLetter
+            && !lacks_only_mail
             && lifecycle::backlog(db, tenant_id, order, self.read_at)? != ErpBacklog::Empty;
 
         let mut verdict = Verdict::NotChecked;

@@ -32,6 +32,7 @@ mod reading;
 mod refund_taxes;
 mod refunds;
 mod reopen;
+pub mod restore;
 #[cfg(test)]
 mod tests;
 
@@ -134,6 +135,8 @@ pub enum EventKind {
     Fetched,
     /// A snapshot that was not applied, because it is older than `current`.
     Stale(Box<Snapshot>),
+    /// A snapshot that was not applied, because the shop has [lost](restore) a part of `current`.
+    RolledBack(Box<Snapshot>),
     /// A payload that is not a snapshot, and why.
     Unreadable(String),
     /// An operator's confirmation that the order was purchased.
@@ -297,10 +300,16 @@ pub enum InboxAction {
 /// Returns what has to be done about an order, in the sequence in which to do it.
 #[must_use]
 pub fn plan(facts: &InboxFacts) -> Vec<InboxAction> {
+    let facts = &*restore::with_lost_refunds(facts);
     let mut planner = InboxPlanner {
         facts,
         actions: Vec::new(),
     };
+
+    if let EventKind::RolledBack(snapshot) = &facts.event.kind {
+        planner.report_losses(snapshot);
+        return planner.actions;
+    }
 
     planner.check_event();
 

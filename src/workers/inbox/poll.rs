@@ -1,20 +1,27 @@
 //! Polls a shop's API, because webhooks get lost or disabled without notice. What is found is
 //! queued like a webhook.
 //!
-//! One poll reads the changed orders, compares open orders with the shop's (a deletion has no date
-//! of change), fetches the orders whose issues wait for the shop, and checks the webhooks.
+//! One poll reads the changed orders, and tries those again on which the shop has crashed. It
+//! compares open and recently changed orders with the shop's, because neither a deletion nor a
+//! restore has a date of change. Then it fetches the orders whose issues wait for the shop, and
+//! checks the webhooks.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use chrono::TimeDelta;
-use connector::shop::{ShopApi, ShopConnector, ShopError, ShopErrorKind, Snapshot, Stage, Summary};
+use connector::shop::{
+    OrderStage, ShopApi, ShopConnector, ShopError, ShopErrorKind, Snapshot, Stage, Summary,
+};
 
+use super::plan::restore;
 use super::{Inbox, connector_of};
 use crate::db::{Db, DbError, Timestamp};
-use crate::issues::{self, IssueCode};
+use crate::issues::{self, Issue, IssueCode, of_shop};
 use crate::store::shop::events::{self, Event, Source};
 use crate::store::shop::{self, Shop, snapshots};
+
+mod gaps;
 
 /// How far before its cursor a poll begins. An order can show up after others with later dates.
 const OVERLAP: TimeDelta = TimeDelta::minutes(5);
@@ -41,6 +48,10 @@ const COMPARED_FOR: Duration = Duration::from_hours(14 * 24);
 const OPEN_ORDERS: u8 = 80;
 const ORDERS_WITH_ISSUES: i64 = 20;
 
+/// The recently changed orders in one request, and the most of them in one poll.
+const LAST_CHANGED: i64 = 100;
+const MAX_LAST_CHANGED: i64 = 2_000;
+
 /// The poll interval while a webhook is disabled.
 const WITHOUT_WEBHOOKS: Duration = Duration::from_secs(30);
 
@@ -61,7 +72,9 @@ fn retry_delay(kind: ShopErrorKind, failing_for: Duration) -> Option<Duration> {
     match kind {
         ShopErrorKind::Misconfigured => None,
         // Doubles with each failure, because frequent retries may get us locked out.
-        ShopErrorKind::Denied | ShopErrorKind::RateLimited(None) => Some(failing_for),
+        ShopErrorKind::Denied
+        | ShopErrorKind::KeyNotReceived
+        | ShopErrorKind::RateLimited(None) => Some(failing_for),
         ShopErrorKind::RateLimited(Some(wanted)) => {
             Some((failing_for / 8).max(wanted.min(MAX_RETRY_AFTER)))
         }
@@ -69,6 +82,26 @@ fn retry_delay(kind: ShopErrorKind, failing_for: Duration) -> Option<Duration> {
             Some(failing_for / 8)
         }
     }
+}
+
+/// Stores why a poll has failed, or that it has not.
+fn record_result(db: &mut Db, shop: &Shop, failure: Option<&ShopError>) -> Result<(), DbError> {
+    const CODE: IssueCode = IssueCode::ApiKeyNotReceived;
+
+    let Some(error) = failure else {
+        shop::set_poll_error(db, shop, None)?;
+        return of_shop::set(db, shop, CODE, None);
+    };
+
+    let message = format!("The shop cannot be polled for changes: {error}.");
+    shop::set_poll_error(db, shop, Some(&message))?;
+
+    // Unlike an outage, this never passes by itself: somebody has to decide how the key travels.
+    if error.kind == ShopErrorKind::KeyNotReceived {
+        let issue = Issue::new(CODE).detail(&error.message);
+        of_shop::set(db, shop, CODE, Some(&issue))?;
+    }
+    Ok(())
 }
 
 impl Inbox {
@@ -106,17 +139,17 @@ impl Inbox {
             .poll_error_since
             .and_then(|since| (now - since).to_std().ok())
             .unwrap_or_default();
-        let (poll_error, delay) = match Box::pin(result).await {
+        let (failure, delay) = match Box::pin(result).await {
             Ok(has_more) => (None, has_more.then_some(Duration::ZERO)),
             Err(PollError::Db(error)) => return Err(error),
             Err(PollError::Shop(error)) => {
                 log::warn!(tenant = shop.tenant_id.as_str(), shop = shop.channel.as_str(), error:% = error; "shop poll failed");
-                let message = format!("The shop cannot be polled for changes: {error}.");
-                (Some(message), retry_delay(error.kind, failing_for))
+                let delay = retry_delay(error.kind, failing_for);
+                (Some(error), delay)
             }
         };
         self.write(&shop, move |db, shop| {
-            shop::set_poll_error(db, shop, poll_error.as_deref())?;
+            record_result(db, shop, failure.as_ref())?;
             delay.map_or(Ok(()), |delay| shop::poll_after(db, shop, delay))
         })
         .await
@@ -153,6 +186,11 @@ impl Inbox {
         if let Err(problem) = self.process_shop(shop).await {
             log::debug!(tenant = shop.tenant_id.as_str(), detail:% = problem.detail; "inbox events stay pending");
         }
+
+        let open_gaps = poll.open_gaps().await.map_err(|error| error.to_string())?;
+        if !open_gaps.is_empty() {
+            return Err("the shop crashes on one of its changed orders".to_owned());
+        }
         Ok(())
     }
 
@@ -172,7 +210,7 @@ impl Inbox {
             Ok(None) => {
                 let message = "the shop lists no orders at all".to_owned();
                 return Ok(Err(ShopError {
-                    kind: ShopErrorKind::BadResponse,
+                    kind: ShopErrorKind::Overloaded,
                     message,
                 }));
             }
@@ -202,8 +240,12 @@ struct Poll<'a> {
 impl Poll<'_> {
     /// Returns whether the shop has more changes than one poll reads.
     async fn run(&self) -> Result<bool, PollError> {
+        // A gap that this poll finds is not read again at once.
+        let earlier_gaps = self.open_gaps().await?;
         let has_more = self.read_changes().await?;
+
         // One failing step does not keep the others from running.
+        let retried = Box::pin(self.read_gaps_again(earlier_gaps)).await;
         let (mut order_ids, compared) = match self.find_differing_orders().await {
             Ok(order_ids) => (order_ids, Ok(())),
             Err(error) => (BTreeSet::new(), Err(error)),
@@ -216,7 +258,8 @@ impl Poll<'_> {
         });
         order_ids.extend(waiting.await?);
         let fetched = self.fetch_all(order_ids).await;
-        compared
+        retried
+            .and(compared)
             .and(fetched)
             .and(self.check_webhooks().await)
             .and(Ok(has_more))
@@ -237,8 +280,8 @@ impl Poll<'_> {
         let mut advances = 0;
         let mut last_page = Vec::new();
         while advances < MAX_ADVANCES && page <= MAX_PAGES {
-            let payloads = match self.api.changed_orders(since, page_size, page).await {
-                Ok(payloads) => payloads,
+            let listed = match self.api.changed_orders(since, page_size, page).await {
+                Ok(listed) => listed,
                 Err(error) => {
                     let page_size = match error.kind {
                         ShopErrorKind::Overloaded => (page_size / 4).max(MIN_PAGE),
@@ -251,19 +294,30 @@ impl Poll<'_> {
                 }
             };
             // A shop that ignores the page number would be read for ever.
-            if page > 1 && payloads == last_page {
+            if page > 1 && listed.payloads == last_page {
                 return Ok(false);
             }
             let newest = self
-                .queue_page(&payloads)
+                .queue_page(&listed.payloads)
                 .await?
                 .map_or(since, |newest| newest.max(since));
+
+            let is_last = i32::try_from(listed.entries()).is_ok_and(|found| found < page_size);
+            let next = if is_last {
+                since
+            } else {
+                self.api.safe_cursor(newest - PAGE_OVERLAP).await?
+            };
+
+            // The cursor must not pass an unlisted order before an issue remembers its place.
+            self.report_gaps(since, &listed, next > since).await?;
             self.inbox
                 .write(self.shop, move |db, shop| {
                     shop::save_cursor(db, shop, newest.max(shop.seen_until))
                 })
                 .await?;
-            if i32::try_from(payloads.len()).is_ok_and(|found| found < page_size) {
+
+            if is_last {
                 // An outage looks like a slow shop, and must not slow down all later polls.
                 self.inbox
                     .write(self.shop, |db, shop| {
@@ -273,14 +327,13 @@ impl Poll<'_> {
                 return Ok(false);
             }
             // If a whole page has one date, the cursor cannot advance.
-            let next = self.api.safe_cursor(newest - PAGE_OVERLAP).await?;
             (since, page) = if next > since {
                 (next, 1)
             } else {
                 (since, page + 1)
             };
             advances += usize::from(page == 1);
-            last_page = payloads;
+            last_page = listed.payloads;
         }
         self.resume_at(since, larger).await?;
         Ok(true)
@@ -367,24 +420,61 @@ impl Poll<'_> {
             Ok(order_ids)
         });
         let mut order_ids = candidates.await?;
-        let stages = if order_ids.is_empty() {
-            Vec::new()
-        } else {
-            self.api.stages(&order_ids).await?
-        };
-        let stages: HashMap<String, Stage> = stages.into_iter().collect();
+        let stages = self.stages(&order_ids).await?;
         // A busy shop has too many open orders to compare them all soon.
         order_ids.extend(
             self.api
                 .deleted_orders(self.shop.seen_until - DELETED_OVERLAP)
                 .await?,
         );
+
+        let mut differing = self.differing_among(order_ids, &stages).await?;
+        differing.extend(self.find_rolled_back_orders().await?);
+        Ok(differing)
+    }
+
+    /// Compares the orders that the shop has changed last, whatever their state. A restore loses
+    /// exactly the latest changes, so the search ends with the first page without a difference.
+    async fn find_rolled_back_orders(&self) -> Result<BTreeSet<String>, PollError> {
+        let mut found = BTreeSet::new();
+        let mut offset = 0;
+
+        while offset < MAX_LAST_CHANGED {
+            let page = self.inbox.read(self.shop, move |db, shop| {
+                snapshots::last_changed(db, shop, offset, LAST_CHANGED)
+            });
+            let order_ids = page.await?;
+
+            let stages = self.stages(&order_ids).await?;
+            let differing = self.differing_among(order_ids, &stages).await?;
+            if differing.is_empty() {
+                break;
+            }
+
+            found.extend(differing);
+            offset += LAST_CHANGED;
+        }
+        Ok(found)
+    }
+
+    /// What the shop says of each of these orders, by their ids.
+    async fn stages(&self, order_ids: &[String]) -> Result<HashMap<String, OrderStage>, ShopError> {
+        if order_ids.is_empty() {
+            return Ok(HashMap::new());
+        }
+
+        let stages = self.api.stages(order_ids).await?.into_iter();
+        Ok(stages.map(|one| (one.order_id.clone(), one)).collect())
+    }
+
+    async fn differing_among(
+        &self,
+        order_ids: Vec<String>,
+        stages: &HashMap<String, OrderStage>,
+    ) -> Result<BTreeSet<String>, DbError> {
         let mut differing = BTreeSet::new();
         for order_id in order_ids {
-            if self
-                .differs(&order_id, stages.get(&order_id).copied())
-                .await?
-            {
+            if self.differs(&order_id, stages.get(&order_id)).await? {
                 differing.insert(order_id);
             }
         }
@@ -392,12 +482,24 @@ impl Poll<'_> {
     }
 
     /// `in_shop` is `None` for a deleted order.
-    async fn differs(&self, order_id: &str, in_shop: Option<Stage>) -> Result<bool, DbError> {
+    async fn differs(&self, order_id: &str, in_shop: Option<&OrderStage>) -> Result<bool, DbError> {
         let key = self.shop.order_key(order_id);
         let known = self.inbox.read(self.shop, move |db, _| {
-            Ok((events::first_pending(db, &key)?, snapshots::find(db, &key)?))
+            let pending = events::first_pending(db, &key)?;
+            let row = snapshots::find(db, &key)?;
+            Ok((pending, row, issues::of_order(db, &key)?))
         });
-        Ok(match known.await? {
+        let (pending, row, issues) = known.await?;
+
+        let date_in_shop = in_shop.and_then(|in_shop| in_shop.modified_at);
+        let applied_date = row.as_ref().and_then(|row| row.modified_at);
+
+        // An order with a reported loss differs anyway. It is news only if the lost version is back.
+        if restore::has_open_loss(&issues) {
+            return Ok(pending.is_none() && date_in_shop == applied_date);
+        }
+
+        Ok(match (pending, row) {
             // Only a fetch proves that a deleted order is back.
             (_, Some(row)) if row.deleted_at.is_some() && in_shop.is_some() => true,
             // The next poll compares it, when its events are processed.
@@ -406,7 +508,9 @@ impl Poll<'_> {
             (None, Some(row)) if row.deleted_at.is_some() => row.source != Source::Fetch,
             (None, row) => {
                 let snapshot = row.and_then(|row| self.parse(&row.snapshot?));
-                in_shop != Some(snapshot.map_or(Stage::Purchased, |snapshot| snapshot.stage))
+                let stage = snapshot.map_or(Stage::Purchased, |snapshot| snapshot.stage);
+                let has_gone_back = date_in_shop.is_some() && date_in_shop < applied_date;
+                has_gone_back || in_shop.map(|in_shop| in_shop.stage) != Some(stage)
             }
         })
     }

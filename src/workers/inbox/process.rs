@@ -3,10 +3,11 @@
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
-use connector::shop::{ShopConnector, ShopError, Snapshot, Topic};
+use connector::shop::{ShopConnector, ShopError, Snapshot, Topic, UnreadField};
 use futures_util::FutureExt;
 use model::order::id::ORDER_ID;
 
+use super::plan::restore::{self, Arrival};
 use super::plan::{
     CommandRejection, EventFacts, EventKind, InboxAction, InboxCommand, InboxFacts, OurOrder,
     ShopFacts, plan,
@@ -239,7 +240,9 @@ impl EventJob<'_> {
             previous,
             current,
             kind,
-        } = staleness::apply(stored, event, self.topic_of(event), incoming);
+        } = Box::pin(self.apply(key, stored, incoming))
+            .await
+            .map_err(|error| unavailable(&error))?;
 
         let facts = InboxFacts {
             shop: ShopFacts {
@@ -265,6 +268,57 @@ impl EventJob<'_> {
             ..InboxFacts::default()
         };
         Ok((facts, row, is_repeat))
+    }
+
+    /// Applies the event's snapshot to the stored one, unless it is stale or rolled back.
+    async fn apply(
+        &self,
+        key: &OrderKey,
+        stored: Option<(ShopOrder, Option<Snapshot>)>,
+        incoming: Option<Result<Snapshot, String>>,
+    ) -> Result<Applied, DbError> {
+        let topic = self.topic_of(self.event);
+
+        if let (Some((row, Some(applied))), Some(Ok(snapshot))) = (&stored, &incoming)
+            && self.is_rolled_back(key, row, applied, snapshot).await?
+        {
+            let kind = EventKind::RolledBack(Box::new(snapshot.clone()));
+            let unchanged = staleness::apply(stored, self.event, topic, None);
+            return Ok(Applied { kind, ..unchanged });
+        }
+
+        Ok(staleness::apply(stored, self.event, topic, incoming))
+    }
+
+    /// Whether the shop has [lost](restore) something since the `applied` snapshot of `row`.
+    async fn is_rolled_back(
+        &self,
+        key: &OrderKey,
+        row: &ShopOrder,
+        applied: &Snapshot,
+        incoming: &Snapshot,
+    ) -> Result<bool, DbError> {
+        // Without an API, nothing could fetch the order once an operator has closed the issue.
+        let has_api = self.shop.url.is_some();
+        let is_imported = row.identity.is_some();
+        if !has_api || !is_imported || row.deleted_at.is_some() {
+            return Ok(false);
+        }
+
+        let key = key.clone();
+        let applied_at = row.received_at;
+        let is_fetched = self.event.source == Source::Fetch;
+        let loaded = self.inbox.read(self.shop, move |db, _| {
+            let is_unannounced = is_fetched && !events::has_webhook_after(db, &key, applied_at)?;
+            Ok((is_unannounced, issues::of_order(db, &key)?))
+        });
+        let (is_unannounced, issues) = loaded.await?;
+
+        let arrival = Arrival {
+            is_unannounced,
+            issues: &issues,
+        };
+        Ok(restore::is_rolled_back(applied, incoming, arrival))
     }
 
     /// The snapshot in the order's latest event, if that event waits behind the one that is being
@@ -529,6 +583,14 @@ impl EventJob<'_> {
         let is_repeated_fetch = is_repeat && event.source == Source::Fetch;
         let is_kept = !event.body.is_empty() && !is_repeated_fetch;
 
+        // An order that is not imported may never be, and needs nothing in the ERP so far.
+        let unread_fields = if facts.ours.is_some() {
+            self.connector
+                .unread_fields(&event.body, &self.shop.settings)
+        } else {
+            Vec::new()
+        };
+
         // The facts take kilobytes, which every enclosing future would copy.
         let facts = Box::new(facts);
 
@@ -556,6 +618,12 @@ impl EventJob<'_> {
                         facts.ours.is_some(),
                         facts.now,
                     )?;
+                    let about_fields = unread_fields
+                        .iter()
+                        .filter_map(|field| issue_about_field(field, &key));
+                    for issue in about_fields {
+                        issues::raise_once_per_shop(db, &key, &issue, &facts.current.summary)?;
+                    }
                     if let Some(order) = &to_review {
                         crate::order::review(db, &key.tenant_id, order)?;
                     }
@@ -659,6 +727,34 @@ fn next_task(actions: Vec<InboxAction>) -> NextTask {
         }
     }
     NextTask::Commit(raised)
+}
+
+/// The issue of a checkout field that nothing reads, if the ERP may need that field.
+fn issue_about_field(field: &UnreadField, order: &OrderKey) -> Option<Issue> {
+    let meaning = field.resembles?;
+    let key = &field.key;
+
+    // Some plugins put the id of a parcel into the key, and each order would raise the issue again.
+    let subject = key.replace(|letter: char| letter.is_ascii_digit(), "");
+
+    // An administrator pastes the command into a shell, and the key comes from the shop.
+    let quoted = |word: &str| format!("'{}'", word.replace('\'', r"'\''"));
+    let assignment = format!("{}={}", meaning.setting, serde_json::json!([key]));
+    let command = format!(
+        "order-service shop change --tenant {} --channel {} --setting {}",
+        order.tenant_id,
+        quoted(&order.channel),
+        quoted(&assignment),
+    );
+
+    let issue = Issue::new(IssueCode::CheckoutFieldUnread)
+        .subject(&subject)
+        .value(&format!("'{key}', which looks like {}", meaning.name))
+        .detail(&format!(
+            "To read it, run `{command}`. That replaces the setting's list, so also name the keys \
+             that 'shop show' lists there. 'shop check' lists all unread fields"
+        ));
+    Some(issue)
 }
 
 /// Whether a problem that was not stored as a response is a rejection of the command itself, such

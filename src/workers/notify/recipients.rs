@@ -29,6 +29,8 @@ pub struct Recipient {
     pub address: String,
     /// Which of the two it is.
     pub channel: Channel,
+    /// Whether a webhook's URL may have a private address, and begin with `http://`.
+    pub allow_private: bool,
     /// The link that ends each notification.
     pub desk_url: Option<String>,
     /// The stored [`Announced`](super::plan::Announced).
@@ -47,13 +49,14 @@ impl Recipient {
     }
 }
 
-/// Adds a recipient, or changes its link. It is checked at once.
+/// Adds a recipient, or changes its settings. It is checked at once.
 pub fn add(
     db: &mut Db,
     tenant_id: &TenantId,
     channel: Channel,
     address: &str,
     desk_url: Option<&str>,
+    allow_private: bool,
 ) -> Result<(), DbError> {
     let key = (
         recipients::tenant_id.eq(tenant_id),
@@ -61,6 +64,7 @@ pub fn add(
     );
     let settings = (
         recipients::desk_url.eq(desk_url),
+        recipients::allow_private.eq(allow_private),
         recipients::next_check_at.eq(db.now()?),
         recipients::error.eq(None::<String>),
     );

@@ -11,6 +11,7 @@ use crate::db::{self, Db, DbError};
 use crate::id::TenantId;
 use crate::on_db;
 use crate::outbox::{PENDING, Queue, State};
+use crate::store::api_key;
 use crate::store::connection::Destination;
 
 /// Another transaction may write a time that is based on a slightly later "now" than ours.
@@ -32,14 +33,56 @@ struct HasDue {
 
 /// The queues of all tenants that have a due message, unless their connection is paused or its
 /// circuit breaker is open.
+///
+/// This is one statement, however many tenants there are. On Citus that statement needs every
+/// worker. While a worker is down, the result has the queues of the other workers' tenants.
 pub fn queues(db: &mut Db) -> Result<Vec<Queue>, DbError> {
+    let is_citus = matches!(db, Db::Citus(_));
+
+    match select_queues(db, None) {
+        Err(DbError::Database(_)) if is_citus => queues_of_running_workers(db),
+        result => result,
+    }
+}
+
+/// Asks for each tenant by itself, because such a statement goes only to that tenant's worker.
+fn queues_of_running_workers(db: &mut Db) -> Result<Vec<Queue>, DbError> {
+    let tenants = api_key::tenants(db)?;
+    let mut due = Vec::new();
+
+    for tenants_of_worker in db::group_by_citus_worker(db, &tenants)? {
+        for tenant_id in &tenants_of_worker {
+            match select_queues(db, Some(tenant_id)) {
+                Ok(queues) => due.extend(queues),
+                Err(error) => {
+                    log::warn!(
+                        tenant:% = tenant_id, tenants = tenants_of_worker.len(), error:%;
+                        "a Citus worker has failed; the deliveries of its tenants wait"
+                    );
+                    // Each further tenant of this worker would cost another failed connection.
+                    break;
+                }
+            }
+        }
+    }
+    Ok(due)
+}
+
+/// The due queues of one tenant, or of all tenants.
+fn select_queues(db: &mut Db, only: Option<&TenantId>) -> Result<Vec<Queue>, DbError> {
+    // Citus uses a single shard only if each table is compared with the parameter itself.
+    let (tenant_id, of_tenant) = match only {
+        Some(_) => ("$1", "connections.tenant_id = $1 AND "),
+        None => ("connections.tenant_id", ""),
+    };
+
     let now = db.clock(Duration::ZERO);
     let select = |destination: &str| {
         format!(
             "SELECT connections.tenant_id, {destination} AS destination FROM connections \
-             WHERE connections.paused_at IS NULL \
+             WHERE {of_tenant}connections.paused_at IS NULL \
              AND (connections.paused_until IS NULL OR connections.paused_until <= {now}) AND ({})",
-            has_due_sql("connections.tenant_id", destination, &now)
+            has_due_sql(tenant_id, destination, &now)
         )
     };
     // Refunds have a queue of their own on the ERP's connection.
@@ -49,7 +92,13 @@ pub fn queues(db: &mut Db) -> Result<Vec<Queue>, DbError> {
         select(&format!("'{}'", Destination::Refunds)),
         Destination::Erp,
     );
-    let rows: Vec<DueQueue> = on_db!(db, conn => diesel::sql_query(query).load(conn))?;
+
+    let query = diesel::sql_query(query);
+    let rows: Vec<DueQueue> = match only {
+        Some(tenant_id) => on_db!(db, conn => query.bind::<Text, _>(tenant_id).load(conn))?,
+        None => on_db!(db, conn => query.load(conn))?,
+    };
+
     // A destination that this version does not know is left to a newer one.
     let known = |row: DueQueue| {
         Some(Queue {

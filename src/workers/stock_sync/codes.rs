@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use connector::shop::{variant_id, variation_of};
-use connector::stock::{Product, ShopStock};
+use connector::stock::Product;
 
 use crate::connectors::mapping::{Mappings, Source};
 
@@ -32,8 +32,8 @@ pub(super) fn assign(products: &mut [Product], channel: &str, mappings: &Mapping
         let code = code_of(product, channel, mappings, &targets).map(str::to_owned);
         if code.is_some() {
             product.sku = code;
-        } else if product.sku.is_some() && matches!(product.stock, ShopStock::Quantity(_)) {
-            product.stock = ShopStock::Unmapped;
+        } else if product.sku.is_some() {
+            product.is_unmapped = true;
         }
     }
 }

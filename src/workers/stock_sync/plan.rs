@@ -14,6 +14,8 @@ use rust_decimal::prelude::ToPrimitive;
 pub struct StockFacts {
     /// The shop's products, with the ERP's codes as SKUs. They are read before everything else.
     pub products: Vec<Product>,
+    /// The products that the shop has failed to list.
+    pub unreadable: Vec<String>,
     /// The ERP's figures, less what is pending, reserved and held in the shop.
     pub available: Figures,
     /// By SKU, the quantities in the shop's orders that are not imported as they are now. The ERP
@@ -57,6 +59,8 @@ pub enum Unknown {
     Shared,
     /// Only its SKU is mapped, or its sizes are mapped one by one and share its quantity.
     Unmapped,
+    /// The shop fails to list it, or lists something that cannot be read.
+    Unreadable,
 }
 
 impl Unknown {
@@ -72,6 +76,7 @@ impl Unknown {
             Unknown::TranslationsDiffer => "its translations have different quantities",
             Unknown::Shared => "variations with other SKUs share its stock",
             Unknown::Unmapped => "not mapped to one product",
+            Unknown::Unreadable => "unreadable in the shop",
         }
     }
 }
@@ -108,11 +113,7 @@ pub fn plan(facts: &StockFacts) -> StockPlan {
             continue;
         }
 
-        let sku = match &product.sku {
-            Some(sku) => sku.clone(),
-            None => format!("#{}", product.id.id),
-        };
-
+        let sku = product.name();
         let (in_shop, available) = match quantities(product, &facts.available, &managed) {
             Ok(quantities) => quantities,
             Err(reason) => {
@@ -138,6 +139,10 @@ pub fn plan(facts: &StockFacts) -> StockPlan {
                 to: target,
             });
         }
+    }
+
+    for name in &facts.unreadable {
+        plan.unknown.push((name.clone(), Unknown::Unreadable));
     }
 
     // List the SKUs that have a quantity in the ERP, and no quantity in the shop to write it to.
@@ -184,13 +189,15 @@ fn quantities(
 ) -> Result<(Decimal, Decimal), Unknown> {
     let in_shop = match product.stock {
         ShopStock::Quantity(quantity) => quantity,
-        ShopStock::Unmapped => return Err(Unknown::Unmapped),
         ShopStock::Shared | ShopStock::Unmanaged => return Err(Unknown::Shared),
     };
 
     let Some(sku) = product.sku.as_deref() else {
         return Err(Unknown::NoSku);
     };
+    if product.is_unmapped {
+        return Err(Unknown::Unmapped);
+    }
 
     let available = match figures.get(sku) {
         Some(Figure::Quantity(quantity)) => *quantity,
@@ -216,7 +223,7 @@ fn quantities(
 
 /// Whether the products with one SKU are really one product: there is only one, or each is in
 /// another language, which makes them translations.
-fn is_one_product(products: &[&Product]) -> bool {
+pub(super) fn is_one_product(products: &[&Product]) -> bool {
     if products.len() == 1 {
         return true;
     }

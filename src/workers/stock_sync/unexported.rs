@@ -1,10 +1,13 @@
 //! The goods that a shop has sold or set aside, and that no message takes to the ERP.
 
+use std::collections::BTreeMap;
+
 use connector::shop::ShopConnector;
 use connector::stock::Ordered;
 use model::order::{Order, OrderLine};
 use rust_decimal::Decimal;
 
+use super::unimported::{self, Fetched};
 use crate::connectors;
 use crate::db::{Db, DbError};
 use crate::issues::{self, Issue, IssueCode, IssueState};
@@ -17,8 +20,8 @@ const MAX_ORDERS: u16 = 500;
 
 /// The order lines that a round has to allow for, besides the ERP's figures and the outbox.
 pub(super) struct Unexported {
-    /// Deducted by any shop of the tenant for orders that are no purchases yet. The ERP does not
-    /// count them.
+    /// Deducted by any shop of the tenant for orders that are no purchases yet, or for purchases
+    /// that a preview has not imported. The ERP does not count them.
     pub(super) held: Vec<Ordered>,
     /// In orders that wait in the inbox or have an issue. The ERP may or may not count them.
     pub(super) in_doubt: Vec<Ordered>,
@@ -28,19 +31,39 @@ pub(super) struct Unexported {
 
 /// Reads the unexported goods for a round of one shop. This takes several queries, so the caller
 /// should run it in one snapshot of the database.
+///
+/// A preview passes the orders that it has `fetched` instead of importing them.
 pub(super) fn read(
     db: &mut Db,
     shop: &Shop,
     connector: &dyn ShopConnector,
+    fetched: Option<&Fetched>,
 ) -> Result<Unexported, DbError> {
     let holding_orders = orders_holding_stock(db, shop)?;
     let queued_payloads = events::pending_bodies(db, shop, MAX_ORDERS.into())?;
     let codes = IssueCode::matching(IssueCode::leaves_stock_in_doubt);
     let with_issues = issues::orders_with(db, shop, &codes, MAX_ORDERS.into())?;
 
+    let to_import = match fetched {
+        Some(fetched) => {
+            let payloads = queued_payloads.iter().chain(&fetched.payloads);
+            unimported::purchases(db, shop, connector, payloads)?
+        }
+        None => BTreeMap::new(),
+    };
+
+    let mut held = holding_orders.concat();
+    for payload in to_import.values() {
+        held.extend(connector.ordered(payload, &shop.channel, &shop.settings));
+    }
+
     let mut in_doubt = Vec::new();
     for payload in &queued_payloads {
-        in_doubt.extend(connector.ordered(payload, &shop.channel, &shop.settings));
+        let order_id = connector.order_id(payload);
+        let is_counted = order_id.is_some_and(|order_id| to_import.contains_key(&order_id));
+        if !is_counted {
+            in_doubt.extend(connector.ordered(payload, &shop.channel, &shop.settings));
+        }
     }
     for order_id in &with_issues {
         let key = shop.order_key(order_id);
@@ -53,7 +76,7 @@ pub(super) fn read(
         holding_orders.len() < limit && queued_payloads.len() < limit && with_issues.len() < limit;
 
     Ok(Unexported {
-        held: holding_orders.concat(),
+        held,
         in_doubt,
         is_complete,
     })

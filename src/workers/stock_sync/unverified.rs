@@ -26,6 +26,9 @@ struct UnverifiedWrite {
     listed: String,
     /// The rounds that have listed the same since.
     rounds: u32,
+    /// Whether the response to the latest write was lost, so that the shop may never have run it.
+    #[serde(default)]
+    is_unconfirmed: bool,
 }
 
 impl UnverifiedWrite {
@@ -41,11 +44,13 @@ impl UnverifiedWrite {
 impl Unverified {
     /// Records a write that the shop has executed, or may have. `listed` is the quantity before it.
     /// If the product already has an unverified write, that one stays, with its count of rounds.
-    pub(super) fn add(&mut self, id: ProductId, listed: Decimal) {
-        self.0.entry(id.id).or_insert_with(|| UnverifiedWrite {
+    pub(super) fn add(&mut self, id: ProductId, listed: Decimal, is_unconfirmed: bool) {
+        let write = self.0.entry(id.id).or_insert_with(|| UnverifiedWrite {
             listed: listed.to_string(),
             rounds: 0,
+            is_unconfirmed,
         });
+        write.is_unconfirmed = is_unconfirmed;
     }
 
     /// Whether this product has an unverified write.
@@ -71,11 +76,17 @@ impl Unverified {
     }
 
     /// Clears the suspects that have proved harmless, and counts one more round for the others.
-    /// `probed` has the true quantities of the suspects, and `changes` is this round's plan.
+    /// `probed` has the true quantities of the suspects, except for those whose probe was `rejected`.
+    /// `changes` is this round's plan.
     ///
     /// We raised a product from 5 to 6, and a sale took it back to 5. The listing of 5 looks
     /// suspect, but the probe confirms it and the plan wants no change, so the product is cleared.
-    pub(super) fn count_round(&mut self, probed: &[Product], changes: &[StockChange]) {
+    pub(super) fn count_round(
+        &mut self,
+        probed: &[Product],
+        rejected: &BTreeMap<ProductId, String>,
+        changes: &[StockChange],
+    ) {
         let to_be_changed: HashSet<ProductId> = changes.iter().map(|change| change.id).collect();
         let mut suspects = std::mem::take(&mut self.0);
 
@@ -85,8 +96,12 @@ impl Unverified {
             };
 
             // If the probe finds the old quantity too, the listing was true, and hid nothing.
-            let listing_was_true = write.is_missing_from(product);
-            if listing_was_true && !to_be_changed.contains(&product.id) {
+            let listing_was_true =
+                write.is_missing_from(product) && !rejected.contains_key(&product.id);
+
+            // A write whose response was lost has then simply not arrived, and no plugin is to blame.
+            let is_explained = write.is_unconfirmed || !to_be_changed.contains(&product.id);
+            if listing_was_true && is_explained {
                 continue;
             }
 
@@ -105,9 +120,9 @@ impl Unverified {
 
         // Even the probe finds the old quantity, so something in the shop reverts the write.
         if write.is_missing_from(probed) {
-            return Some("the old quantity comes back");
+            return Some("the old quantity comes back; does a plugin set it?");
         }
 
-        Some("a cache shows an old quantity")
+        Some("a cache shows an old quantity; exclude the API from it")
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, RandomState};
 
-use connector::shop::{ShopApi, ShopError, ShopErrorKind};
+use connector::shop::{ShopApi, ShopError, ShopErrorKind, ShopResult};
 use connector::stock::{Adjusted, Product, ProductId, ShopStock};
 use rust_decimal::Decimal;
 
@@ -14,16 +14,18 @@ use crate::store::connection::deadline::work_until;
 use crate::store::shop::stock_syncs::Lease;
 
 /// The products in one request. A shop takes twice as many, but a slow one would time out.
-const BATCH: usize = 50;
+pub(super) const BATCH: usize = 50;
 
 /// After this many failed batches in a row, the shop is taken to be down.
-const MAX_FAILURES: usize = 3;
+pub(super) const MAX_FAILURES: usize = 3;
 
 /// What a round has written so far.
 #[derive(Debug, Default)]
 pub(super) struct Written {
     /// The number of products whose quantity the shop has changed.
     pub(super) changed: usize,
+    /// The number of products whose price the shop has changed.
+    pub(super) repriced: usize,
     /// The number of requests that the shop may or may not have executed.
     pub(super) lost: i64,
     /// The products that the shop did not change as requested, each with the reason.
@@ -61,7 +63,7 @@ impl StockSyncer {
                     // The product is not to blame if the whole shop is down.
                     api.products_by_id(batch[0].id.parent, &[batch[0].id.id])
                         .await?;
-                    vec![Err(error.message)]
+                    vec![Err(format!("the write failed: {error}"))]
                 }
                 results => results?,
             };
@@ -84,15 +86,7 @@ impl StockSyncer {
         written: &mut Written,
     ) -> Result<(), SyncError> {
         changes.retain(|change| !written.rejected.contains_key(&change.id));
-        // A product that crashes the shop takes the rest of its batch with it. In a random order,
-        // that is not the same rest in every round.
-        let random = RandomState::new();
-        changes.sort_by_cached_key(|change| {
-            (
-                random.hash_one(change.id.parent),
-                random.hash_one(change.id),
-            )
-        });
+        shuffle_by_parent(&mut changes, |change| change.id);
         let groups = changes.chunk_by(|one, other| one.id.parent == other.id.parent);
         let batches: Vec<&[StockChange]> = groups.flat_map(|group| group.chunks(BATCH)).collect();
         let mut result = Ok(());
@@ -132,9 +126,10 @@ impl StockSyncer {
         let steps: Vec<Adjustment<'_>> = steps.filter(|step| step.delta != 0).collect();
         let corrections = self.apply(lease, api, &steps, written).await?;
         for Adjustment { change, .. } in self.apply(lease, api, &corrections, written).await? {
-            written
-                .rejected
-                .insert(change.id, "the quantity stays too high".to_owned());
+            written.rejected.insert(
+                change.id,
+                "the quantity stays too high; does a plugin set it?".to_owned(),
+            );
         }
         Ok(())
     }
@@ -194,7 +189,7 @@ impl StockSyncer {
         written.lost += i64::from(is_lost);
         if is_lost || results.is_ok() {
             for Adjustment { change, .. } in steps {
-                written.unverified.add(change.id, change.from);
+                written.unverified.add(change.id, change.from, is_lost);
             }
         }
         let mut corrections = Vec::new();
@@ -204,9 +199,10 @@ impl StockSyncer {
             match result {
                 Err(reason) => drop(written.rejected.insert(change.id, reason)),
                 Ok(after) if after == step.before => {
-                    written
-                        .rejected
-                        .insert(change.id, "the quantity did not change".to_owned());
+                    written.rejected.insert(
+                        change.id,
+                        "the quantity did not change; does a plugin set it?".to_owned(),
+                    );
                 }
                 Ok(after) if after > expected.max(change.to) => {
                     corrections.push(Adjustment {
@@ -221,7 +217,6 @@ impl StockSyncer {
         Ok(corrections)
     }
 
-    /// Sends one request under the lease. Only one that a rate limit has turned away is repeated.
     async fn adjust(
         &self,
         lease: &Lease,
@@ -232,10 +227,20 @@ impl StockSyncer {
         if deltas.is_empty() {
             return Ok(Vec::new());
         }
+        self.send_under_lease(lease, || api.adjust_stock(parent, deltas))
+            .await
+    }
+
+    /// Sends one request that writes. Only one that a rate limit has turned away is repeated.
+    pub(super) async fn send_under_lease<T, F: Future<Output = ShopResult<T>>>(
+        &self,
+        lease: &Lease,
+        request: impl Fn() -> F,
+    ) -> Result<T, SyncError> {
         let mut retries = 0;
         loop {
             let deadline = self.renew(lease).await?.ok_or(SyncError::LeaseLost)?;
-            let error = match work_until(deadline, api.adjust_stock(parent, deltas)).await {
+            let error = match work_until(deadline, request()).await {
                 Some(Ok(results)) => return Ok(results),
                 Some(Err(error)) => error,
                 None => ShopError {
@@ -254,6 +259,18 @@ impl StockSyncer {
     }
 }
 
+/// Puts changes into a random order, in which those with one parent stay together.
+///
+/// A product that crashes the shop takes the rest of its batch with it. In a random order, that is
+/// not the same rest in every round.
+pub(super) fn shuffle_by_parent<T>(changes: &mut [T], id_of: impl Fn(&T) -> ProductId) {
+    let random = RandomState::new();
+    changes.sort_by_cached_key(|change| {
+        let id = id_of(change);
+        (random.hash_one(id.parent), random.hash_one(id))
+    });
+}
+
 /// One delta towards a change.
 struct Adjustment<'a> {
     change: &'a StockChange,
@@ -263,11 +280,12 @@ struct Adjustment<'a> {
 }
 
 /// Whether the shop may have executed a request that failed. Otherwise it takes no request at all.
-fn may_have_run(error: &ShopError) -> bool {
+pub(super) fn may_have_run(error: &ShopError) -> bool {
     match error.kind {
         ShopErrorKind::Overloaded | ShopErrorKind::BadResponse => true,
         ShopErrorKind::Misconfigured
         | ShopErrorKind::Denied
+        | ShopErrorKind::KeyNotReceived
         | ShopErrorKind::RateLimited(_)
         | ShopErrorKind::Unreachable => false,
     }

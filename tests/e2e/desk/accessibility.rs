@@ -140,7 +140,9 @@ fn keyboard_shortcuts_work() {
             browser.reads("Find an order").await;
             press(String::new() + Key::Escape).await;
             press("5".into()).await;
-            browser.reads("Audit log of operator decisions").await;
+            browser
+                .reads("Audit log of decisions and security events")
+                .await;
             press("/".into()).await;
             press(order_id + Key::Enter).await;
             browser.reads("Order details").await;

@@ -130,6 +130,7 @@ fn connect(site: &Site<'_>, setup: Setup) {
     let bookkeeping = Bookkeeping {
         invoice: setup.invoice,
         invoice_since: Some(site.now()),
+        send_invoices: false,
         pay_out_refunds: setup.pays_out,
         pay_out_since: Some(site.now()),
     };

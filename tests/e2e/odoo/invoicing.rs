@@ -10,6 +10,7 @@ use support::world::{World, on_postgres};
 
 pub mod fixture;
 mod lost_responses;
+mod mails;
 mod mixed;
 
 use fixture::{Firm, ON_DELIVERY, ON_ORDER, order};

@@ -66,6 +66,16 @@ fn the_database_url_and_secrets_can_be_files() {
         ),
         (
             "",
+            &[("DATABASE_URL_FILE", "/no/such/file")],
+            "cannot be read (entity not found): /no/such/file",
+        ),
+        (
+            "",
+            &[settings[0], ("ORDERS_SECRET_A_FILE", "/s3cret")],
+            "ORDERS_SECRET_A_FILE names a file that cannot be",
+        ),
+        (
+            "",
             &[settings[0], ("ORDERS_SECRET_A_FILE", &empty)],
             "ORDERS_SECRET_A_FILE names an empty file",
         ),

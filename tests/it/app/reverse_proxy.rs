@@ -6,7 +6,7 @@ use order_service::store::shop::WEBHOOK_PREFIX;
 
 use support::nginx::Nginx;
 use support::ports::free_port;
-use support::raw::RawConnection;
+use support::raw::{RawConnection, RawResponse};
 
 /// Announces a body of this length without sending it, and returns the response's status.
 fn post(address: SocketAddr, path: &str, length: usize) -> Option<u16> {
@@ -17,10 +17,41 @@ fn post(address: SocketAddr, path: &str, length: usize) -> Option<u16> {
     connection.response().status
 }
 
+/// Requests a page as a browser does that comes from a search for a customer.
+fn get(address: SocketAddr, path: &str) -> RawResponse {
+    let request = format!(
+        "GET {path} HTTP/1.1\r\nHost: orders.example\r\n\
+         Referer: https://orders.example/desk/orders?q=jane\r\n\r\n"
+    );
+    let mut connection = RawConnection::open(address);
+    assert!(connection.send(request.as_bytes()));
+    connection.response()
+}
+
+fn in_front_of_a_stopped_service() -> Nginx {
+    Nginx::start(&[SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()))])
+}
+
+/// A client follows a redirect with a GET, and would take the list of orders for a success.
 #[test]
-fn the_secret_path_of_a_failed_webhook_is_not_logged() {
-    let stopped_service = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
-    let nginx = Nginx::start(&[stopped_service]);
+fn plain_http_is_rejected_for_the_api_and_redirected_for_the_desk() {
+    let nginx = in_front_of_a_stopped_service();
+
+    for path in ["/v1/orders", "/prefix/v1/orders", "/v1/shops/path"] {
+        assert_eq!(post(nginx.redirect_address(), path, 0), Some(403), "{path}");
+    }
+    assert_eq!(get(nginx.redirect_address(), "/desk").status, Some(301));
+
+    let head = get(nginx.address(), "/desk").head.to_lowercase();
+    assert!(
+        head.contains("strict-transport-security: max-age="),
+        "{head}"
+    );
+}
+
+#[test]
+fn neither_the_secret_path_of_a_webhook_nor_a_search_is_logged() {
+    let nginx = in_front_of_a_stopped_service();
     let too_large = 3_000_000;
 
     for prefix in ["", "/prefix"] {
@@ -29,16 +60,15 @@ fn the_secret_path_of_a_failed_webhook_is_not_logged() {
         assert_eq!(post(nginx.address(), &path, too_large), Some(413));
         assert_eq!(post(nginx.redirect_address(), &path, too_large), Some(413));
     }
-    assert_eq!(post(nginx.address(), "/v1/orders", 0), Some(502));
+    for path in ["/v1/orders?q=jane", "/desk/orders?q=jane", "/desk"] {
+        assert_eq!(get(nginx.address(), path).status, Some(502));
+    }
 
     let log = [nginx.log(), nginx.access_log()].concat();
     assert!(!log.contains("the-secret"), "{log}");
+    assert!(!log.contains("jane"), "{log}");
     assert!(
         log.contains("127.0.0.1 502 "),
         "the failures are in the access log: {log}"
-    );
-    assert!(
-        log.contains("POST /v1/orders"),
-        "other requests keep their error log: {log}"
     );
 }

@@ -147,6 +147,10 @@ fn an_invalid_value_is_rejected_with_the_name_of_its_variable() {
             ],
         ),
         ("ORDERS_LOG", &["", "JSON", "logfmt"]),
+        (
+            "ORDERS_OIDC_ISSUER",
+            &["id.example", "http://id.example", "http://10.0.0.1"],
+        ),
     ] {
         for value in values {
             let line = error_message(&[(name, value)]);
@@ -169,6 +173,17 @@ fn key_retention_is_at_least_the_response_ttl() {
         ])
         .is_ok()
     );
+}
+
+#[test]
+fn an_identity_provider_needs_a_client_id() {
+    let issuer = ("ORDERS_OIDC_ISSUER", "https://id.example");
+    let line = error_message(&[issuer]);
+    assert!(line.starts_with("ORDERS_OIDC_CLIENT_ID is ''"), "{line}");
+
+    let config = read(&[issuer, ("ORDERS_OIDC_CLIENT_ID", "desk")]).expect("allowed");
+    assert_eq!(config.oidc_issuer.as_deref(), Some("https://id.example"));
+    assert!(config.key_sign_in);
 }
 
 #[test]

@@ -228,6 +228,31 @@ fn a_read_only_sqlite_file_fails_startup() {
     fails_with(database.url(), &[], &["DATABASE_URL", "can only be read"]);
 }
 
+/// As when root has created the file, and the service runs as another user.
+#[test]
+fn a_sqlite_file_without_permission_is_named() {
+    let database = Database::migrated(Dialect::Sqlite);
+    let path = database.url().trim_start_matches("sqlite://");
+    std::fs::set_permissions(path, PermissionsExt::from_mode(0o000)).expect("the file is ours");
+
+    // Root has to give up the right to ignore permissions.
+    let is_root = support::cluster::unprivileged_user().is_some();
+    let mut command = Command::new(if is_root { "setpriv" } else { "env" });
+    if is_root {
+        command.arg("--bounding-set=-dac_override,-dac_read_search");
+    }
+
+    let home = tempfile::tempdir().expect("a directory without settings");
+    let output = command
+        .arg(process::binary())
+        .arg("migrate")
+        .current_dir(home.path())
+        .env("DATABASE_URL", database.url())
+        .output()
+        .expect("the program was built with the tests");
+    failed(&output, &[path, "no permission"]);
+}
+
 /// As when its volume is mounted after the start.
 #[test]
 fn a_sqlite_file_that_is_replaced_ends_the_process() {

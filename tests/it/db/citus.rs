@@ -19,7 +19,8 @@ use support::settings::config;
 use support::wait::eventually;
 use support::world::{TENANT, World, on_postgres};
 
-/// The part of Citus that the service uses, in a schema of its own like the real one.
+/// The part of Citus that the service uses, in a schema of its own like the real one. The tenants
+/// whose names begin with `other` are on the first worker.
 const STAND_IN: &str = "CREATE SCHEMA stand_in; \
     CREATE TABLE stand_in.pg_dist_partition (number SERIAL, logicalrelid REGCLASS, partkey TEXT, repmodel \"char\", beside TEXT); \
     CREATE FUNCTION stand_in.create_reference_table(REGCLASS) RETURNS VOID LANGUAGE SQL AS \
@@ -29,6 +30,9 @@ const STAND_IN: &str = "CREATE SCHEMA stand_in; \
     CREATE TABLE stand_in.truncated (name TEXT); \
     CREATE FUNCTION stand_in.truncate_local_data_after_distributing_table(REGCLASS) RETURNS VOID LANGUAGE SQL AS \
         $$ INSERT INTO stand_in.truncated VALUES ($1::text) $$; \
+    CREATE TABLE stand_in.pg_dist_placement AS SELECT id::bigint AS shardid, id AS groupid FROM generate_series(1, 2) AS id; \
+    CREATE FUNCTION stand_in.get_shard_id_for_distribution_column(REGCLASS, TEXT) RETURNS BIGINT LANGUAGE SQL AS \
+        $$ SELECT CASE WHEN $2 LIKE 'other%' THEN 1 ELSE 2 END::bigint $$; \
     DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET search_path = public, stand_in', current_database()); END $$";
 
 /// How each table was distributed, in order.
@@ -43,7 +47,14 @@ fn migrating_distributes_each_table_once_by_tenant() {
     let url = config(database.url(), &[]).database;
     assert!(!migrate(&url).expect("the migrations apply").is_empty());
     let tables = distributed(&database);
-    let everywhere = ["api_keys", "clients", "desk_sessions", "shops", "tenants"];
+    let everywhere = [
+        "api_keys",
+        "clients",
+        "desk_sessions",
+        "people",
+        "shops",
+        "tenants",
+    ];
     let (mut copied, by_tenant): (Vec<_>, Vec<_>) = tables
         .iter()
         .cloned()
@@ -105,33 +116,44 @@ on_postgres! {
         assert_eq!(erp.orders().len(), 2);
     }
 
-    /// Every statement that reads the connection of tenant `other` fails until its worker is back.
-    async fn a_worker_outage_fails_only_the_requests_of_its_tenants(world: World) {
+    /// Every statement that reads a connection of the first worker's tenants fails until it is back.
+    async fn a_worker_outage_stops_only_the_requests_and_deliveries_of_its_tenants(world: World) {
         world.database().execute(STAND_IN);
         let erp = FakeErp::start();
-        for tenant in [TENANT.as_str(), "other"] {
+        for tenant in [TENANT.as_str(), "other", "other-too"] {
             world.caller(tenant, "shop", &["orders:write"]);
             connect(&world, tenant, &erp, "lookup");
         }
         world.restart(&[]).await;
+        for tenant in ["other", "other-too"] {
+            world.caller(tenant, "shop", &["orders:write"]).post("/v1/orders", "before", &smallest()).await.expect(201);
+        }
         world.database().execute(
-            "CREATE TABLE stand_in.down AS SELECT 'other' AS tenant_id; \
+            "CREATE TABLE stand_in.down AS SELECT tenant_id FROM tenants WHERE tenant_id LIKE 'other%'; \
              ALTER TABLE connections RENAME TO all_connections; \
              CREATE FUNCTION is_up(tenant TEXT) RETURNS BOOLEAN LANGUAGE plpgsql COST 10000 AS $$ BEGIN \
                  IF tenant IN (TABLE stand_in.down) THEN RAISE EXCEPTION 'the worker is down'; END IF; \
                  RETURN TRUE; END $$; \
              CREATE VIEW connections AS SELECT * FROM all_connections WHERE is_up(tenant_id)",
         );
+
+        // The statement for all tenants, the first tenant of the stopped worker, and `acme`.
+        let asked = statements_of(world.database(), |db| assert_eq!(due::queues(db).expect("it works"), []));
+        assert_eq!(asked.iter().filter(|sql| sql.contains("outbox")).count(), 3, "{asked:#?}");
+
         world.restart(&[("ORDERS_RELAY", "on"), ("ORDERS_ERP_ALLOW_PRIVATE", "on"), SECRET]).await;
         let (shop, other) = (world.shop(), world.caller("other", "shop", &["orders:write"]));
         other.post("/v1/orders", "1", &smallest()).await.expect(503);
         shop.get("/readyz").await.expect(200);
         create(&shop, "1").await;
+        let delivered = async |orders: i64| (world.count("outbox WHERE state = 'delivered'") == orders).then_some(());
+        eventually(Duration::from_mins(1), "the order of the running worker", async || delivered(1).await).await;
+        assert_eq!(world.count("attempts WHERE tenant_id LIKE 'other%'"), 0);
 
         world.database().execute("DELETE FROM stand_in.down");
         other.post("/v1/orders", "1", &smallest()).await.expect(201);
-        eventually(Duration::from_mins(1), "both orders", async || (erp.orders().len() == 2).then_some(())).await;
-        assert_eq!(world.count("orders"), 2);
+        eventually(Duration::from_mins(1), "all orders", async || delivered(4).await).await;
+        assert_eq!((world.count("orders"), erp.requests("POST").len()), (4, 4));
     }
 
     async fn citus_session_settings_apply_only_on_citus(world: World) {

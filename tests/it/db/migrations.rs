@@ -20,7 +20,7 @@ pub const END_OF_BASELINE: &str = "20270108000101";
 const MIGRATE_OFF: (&str, &str) = ("ORDERS_MIGRATE", "off");
 
 /// One of each kind of command that works with the database, and exits with 1 if it fails.
-const GUARDED_COMMANDS: [&str; 15] = [
+const GUARDED_COMMANDS: [&str; 17] = [
     "serve",
     "relay",
     "migrate",
@@ -31,10 +31,12 @@ const GUARDED_COMMANDS: [&str; 15] = [
     "retention run --dry-run",
     "erase --tenant acme --order ord_1 --reason asked",
     "key list",
+    "person list",
     "erp check --tenant acme",
     "mail check --tenant acme",
     "shop list",
     "stock status",
+    "prices status",
     "notify list",
 ];
 
@@ -300,6 +302,7 @@ fn a_backup_of_version_0_3_0_is_restored_and_served() {
             printed.contains("5 pending messages may have been delivered"),
             "{printed}"
         );
+        assert!(printed.contains("people removed since"), "{printed}");
         assert_eq!(database.count("orders"), orders);
 
         assert!(run(&database, "migrate status", &[], 0).contains(", 0 pending"));

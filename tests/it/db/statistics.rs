@@ -37,6 +37,7 @@ fn indexes_of_growing_tables_have_statistics() {
             "clients",
             "connections",
             "desk_sessions",
+            "people",
             "recipients",
             "shops",
             "stock_syncs",
@@ -113,7 +114,7 @@ on_postgres! {
         let without: Vec<&str> = without.iter().filter_map(|row| row["relname"].as_str()).collect();
         assert_eq!(
             without,
-            ["api_keys", "clients", "connections", "desk_sessions", "recipients", "shops", "stock_syncs", "tenants"]
+            ["api_keys", "clients", "connections", "desk_sessions", "people", "recipients", "shops", "stock_syncs", "tenants"]
         );
     }
 }

@@ -14,6 +14,7 @@ use support::relay::{ManualRelay, make_due_on};
 use support::settings::config;
 use support::smtp::FakeSmtp;
 
+mod to_postgres;
 pub mod v0_2;
 pub mod v0_3;
 

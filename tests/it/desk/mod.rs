@@ -16,9 +16,11 @@ use support::transaction::{OpenTransaction, until_waiting};
 use support::wait::eventually;
 use support::world::{CLIENT, TENANT, World, on_either_database, on_postgres};
 
+mod audit_log;
 mod balance;
 mod books;
 pub mod repairs;
+mod single_sign_on;
 
 const VIEW_SCOPES: &[&str] = &["orders:read", "operations:read"];
 
@@ -169,6 +171,10 @@ on_either_database! {
         let form = [("key", person.api_key().expect("it was just made"))];
         let answer = send(filled(request.header("Sec-Fetch-Site", "same-origin"), &form)).await.expect(403);
         assert!(answer.header("set-cookie").is_none() && answer.text().contains("Host"), "{}", answer.text());
+        let sign_out = world.anonymous().request(Method::POST, "/desk/sign-out").header("Origin", "https://orders.example");
+        for page in [answer.text(), send(filled(sign_out, &form)).await.expect(403).text()] {
+            assert!(page.contains("Host") && !page.contains("scope"), "{page}");
+        }
         assert_eq!(world.count("desk_sessions"), 0);
     }
 
@@ -212,7 +218,7 @@ on_either_database! {
             (Some("osk_0".to_owned()), "unknown, revoked or expired"),
         ] {
             let form = [("key", key.as_deref().expect("it was just made"))];
-            let answer = desk_request(&world.anonymous(), Method::POST, "/desk/sign-in", "", &form).await.expect(200);
+            let answer = desk_request(&world.anonymous(), Method::POST, "/desk/sign-in", "", &form).await.expect(403);
             assert!(answer.text().contains(words) && answer.header("set-cookie").is_none(), "{}", answer.text());
         }
         assert_eq!(world.count("desk_sessions"), 0);

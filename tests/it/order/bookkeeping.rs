@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use model::ledger::DocumentKind;
 use model::sale::{
-    DocumentOrigin, DocumentStatus, ErpId, MisplacedRevenue, MoneyBooking, MoneyOrigin,
+    DocumentOrigin, DocumentStatus, ErpId, MailStatus, MisplacedRevenue, MoneyBooking, MoneyOrigin,
     MoneyStatus, NextInvoice, OpenItem, Sale, SaleBooks, SaleDocument, SaleMoney, UnassignedMoney,
 };
 use order_service::connectors::{Failure, Gateway, MessageType, Outgoing, Receipt, Verification};
@@ -476,6 +476,46 @@ on_either_database! {
         }
         order.check(&sale);
         assert_eq!(order.messages(BOOKKEEPING), ["waiting"]);
+    }
+
+    async fn an_unsent_document_is_reported_and_hides_no_other_issue(world: World) {
+        let order = PaidOrder::new(&world).await;
+        let options = r#"{"bookkeeping":{"invoice":"paid","sendInvoices":true,"payOutRefunds":true}}"#;
+        world.database().execute(&format!("UPDATE connections SET options = '{options}'"));
+        let with_mail = |mut sale: Sale, status| {
+            books(&mut sale).documents[0].mail = Some(status);
+            sale
+        };
+
+        assert_eq!(order.check(&with_mail(order.sale(), MailStatus::NoAddress)), "agrees invoice_not_sent");
+        order.assert_issue_says(&["INV/1", "no valid e-mail address"]);
+        assert_eq!(order.check(&with_mail(order.sale(), MailStatus::Failed)), "agrees invoice_not_sent");
+        order.assert_issue_says(&["INV/1", "failed or bounced"]);
+        assert_eq!(order.check(&with_mail(order.sale(), MailStatus::Sent)), "agrees");
+        assert!(order.messages(BOOKKEEPING).is_empty());
+
+        // The ERP rejects the mail, while the payout of a refund waits for an answer.
+        let refund_id = order.refund_manually().await;
+        let mut sale = with_mail(order.credited_sale(&refund_id), MailStatus::Unsent);
+        order.check(&sale);
+        order.end_messages("parked");
+        assert_eq!(order.check(&sale), "agrees refund_return_unknown");
+        assert_eq!(order.messages(BOOKKEEPING), ["parked"]);
+
+        // Nor does that dead letter explain a difference.
+        books(&mut sale).documents[0].total = 25.into();
+        order.check(&sale);
+        order.end_messages("parked");
+        assert!(order.check(&sale).contains("net_sale_differs"));
+
+        // Two documents that are unsent for different reasons get both pieces of advice.
+        let obstacles = [
+            model::booking::Obstacle::NoEmailAddress { number: "INV/1".to_owned() },
+            model::booking::Obstacle::MailFailed { number: "RINV/1".to_owned() },
+        ];
+        let (_, ours) = order.load(None);
+        let text = order_service::order::bookkeeping::issues(&obstacles, &ours.facts.ledger, &sale)[0].text();
+        assert!(text.contains("no valid e-mail address") && text.contains("failed or bounced"), "{text}");
     }
 
     async fn a_payout_raises_no_issue_while_it_is_on_its_way(world: World) {

@@ -34,6 +34,7 @@ const ODOO_LAYERS: &[&str] = &[
     "changes",
     "export",
     "payment",
+    "prices",
     "stock",
     "setup",
     "read",

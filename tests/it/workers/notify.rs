@@ -59,6 +59,7 @@ fn notifier(world: &World, channel: Channel, address: &str, hook_url: &str) -> N
         channel,
         address,
         Some("https://orders.example/desk"),
+        false,
     )
     .expect("it is stored");
     Notifier::new(

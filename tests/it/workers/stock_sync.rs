@@ -4,6 +4,8 @@ mod calculation;
 mod fakes;
 mod levels;
 mod plugins;
+mod price_rules;
+mod prices;
 mod rounds;
 mod unexported;
 
@@ -68,8 +70,17 @@ impl<'a> Fixture<'a> {
 
     /// Runs a `stock` subcommand about the shop. It must succeed.
     fn cli(&self, arguments: &[&str]) -> Output {
+        self.run_cli("stock", arguments)
+    }
+
+    /// Like [`Fixture::cli`], for a `prices` subcommand.
+    fn prices_cli(&self, arguments: &[&str]) -> Output {
+        self.run_cli("prices", arguments)
+    }
+
+    fn run_cli(&self, command: &str, arguments: &[&str]) -> Output {
         let arguments = [
-            &["stock"],
+            &[command],
             arguments,
             &["--tenant", TENANT, "--channel", CHANNEL],
         ]

@@ -162,6 +162,7 @@ impl ErpSale {
                 self.books
                     .add_money(-whole(payout.amount), journal, memo, Some(name));
             }
+            Booking::Send { .. } => unreachable!("no document is the service's to send"),
             Booking::Match(items) => {
                 let ids: Vec<Id> = items.iter().map(id_of).collect();
                 self.books.match_all(&ids);
@@ -503,6 +504,7 @@ fn report_document(document: &Document) -> SaleDocument {
         total: document.total.abs().into(),
         taxes: Some(document.tax.share(document.total.signum(), 1).by_rate()),
         details: DocumentDetails::default(),
+        mail: None,
     }
 }
 

@@ -73,6 +73,7 @@ impl Service {
             credit_notes: request.credit_notes.clone(),
             payouts: request.payouts.clone(),
             matches: true,
+            sends_documents: request.sends_documents,
         };
 
         for number in 1..=MAX_STEPS {

@@ -86,6 +86,7 @@ pub fn posted_invoice(number: &str, total: Decimal) -> SaleDocument {
         total,
         taxes: None,
         details: DocumentDetails::default(),
+        mail: None,
     }
 }
 

@@ -65,7 +65,7 @@ impl Nginx {
         self.address
     }
 
-    /// The sample's port 80, which redirects to HTTPS.
+    /// The sample's port 80, which rejects the API and redirects everything else to HTTPS.
     pub fn redirect_address(&self) -> SocketAddr {
         self.redirect_address
     }
@@ -120,7 +120,6 @@ fn configuration(
             "access_log syslog:server=unix:/dev/log,nohostname",
             &format!("access_log {home}/access.log"),
         ),
-        ("error_log syslog:server=unix:/dev/log,nohostname;", ""),
         ("proxy_connect_timeout 2s;", "proxy_connect_timeout 1s;"),
         (
             "proxy_read_timeout 75s;",

@@ -28,6 +28,8 @@ pub enum Sample {
     Erp,
     /// The ERP's receiver as version 0.3.0 has published it.
     ErpOfVersion0_3,
+    /// Copies of the small ERP with one mistake each, at `/<rule of erp test>/orders`.
+    BrokenErps,
     /// The shop's receiver.
     Shop,
 }
@@ -60,7 +62,7 @@ impl SampleReceiver {
         let arguments = match self.sample {
             Sample::Erp => vec!["serve", port.as_str()],
             Sample::ErpOfVersion0_3 => vec![port.as_str(), DATABASE],
-            Sample::Shop => vec![port.as_str()],
+            Sample::BrokenErps | Sample::Shop => vec![port.as_str()],
         };
         let log = File::create(self.home.path().join("log")).expect("the directory is ours");
 
@@ -122,6 +124,10 @@ impl SampleReceiver {
             Sample::ErpOfVersion0_3 => (
                 "tests/it/connectors/receivers/erp_receiver_0_3.py",
                 "ORDERS_SECRET_ACME",
+            ),
+            Sample::BrokenErps => (
+                "tests/it/connectors/receivers/broken_receivers.py",
+                "ORDERS_SECRET_ERP",
             ),
             Sample::Shop => ("docs/clients/shop_receiver.py", "ORDERS_SECRET_SHOP"),
         };

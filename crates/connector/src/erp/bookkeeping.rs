@@ -1,5 +1,5 @@
-//! The bookkeeping of an order: invoicing it, posting its credit notes, paying its refunds out, and
-//! matching all of these with its payments.
+//! The bookkeeping of an order: invoicing it, posting its credit notes, paying its refunds out,
+//! matching all of these with its payments, and having its documents sent to the customer.
 
 use clap::{Args, ValueEnum};
 use model::body::{List, Text};
@@ -21,6 +21,10 @@ pub struct Bookkeeping {
     /// When `invoice` was switched on.
     #[arg(skip)]
     pub invoice_since: Option<Timestamp>,
+    /// Have the ERP mail each invoice and credit note that the service posts to the customer.
+    #[arg(long)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub send_invoices: bool,
     /// Book each refund as an outgoing payment, in the journal of the order's payment.
     #[arg(long)]
     pub pay_out_refunds: bool,
@@ -111,6 +115,8 @@ model::body! {
         credit_notes: List<Text<1, 64>, 0, MAX_REFUNDS>,
         /// The ids of the refunds that are paid out.
         payouts: List<Text<1, 64>, 0, MAX_REFUNDS>,
+        /// Whether the documents that the service has posted are sent to the customer.
+        sends_documents: bool = false,
         /// A digest of both sides' figures. The same figures cause only one request.
         figures: Text<1, 64>,
     }

@@ -21,6 +21,7 @@ use crate::outcome::shortened;
 use crate::{Access, Settings};
 
 mod options;
+pub mod receiver_test;
 mod reports;
 mod shop;
 
@@ -249,18 +250,27 @@ impl Webhook {
     }
 
     async fn deliver(&self, delivery: &Envelope<'_>) -> Result<Receipt, Failure> {
-        let peer = self.client.peer();
         let response = self.post(delivery).await?;
+        self.interpret(&response, delivery).await
+    }
+
+    /// What the response to a message says about its delivery.
+    async fn interpret(
+        &self,
+        response: &Response,
+        delivery: &Envelope<'_>,
+    ) -> Result<Receipt, Failure> {
+        let peer = self.client.peer();
         match response.status {
             503 if response.may_have_reached_upstream() => Err(Failure::Unknown(format!(
                 "a proxy returned 503, possibly after forwarding the request to {peer}"
             ))),
-            _ if response.is_html() => Err(classify(peer, &response, delivery.now)),
+            _ if response.is_html() => Err(classify(peer, response, delivery.now)),
             200..=299 if delivery.is_cancellation => Ok(Receipt::CANCELLED),
-            200..=299 => Ok(Receipt::created(erp_reference(&response))),
+            200..=299 => Ok(Receipt::created(erp_reference(response))),
             409 if delivery.is_cancellation => Ok(Receipt::CANCELLED_BEFORE),
-            409 => self.confirm_duplicate(&response, delivery).await,
-            _ => Err(classify(peer, &response, delivery.now)),
+            409 => self.confirm_duplicate(response, delivery).await,
+            _ => Err(classify(peer, response, delivery.now)),
         }
     }
 }

@@ -234,8 +234,8 @@ impl Proof<'_> {
         let invoices = documents.filter(|document| document.origin == DocumentOrigin::Sale);
 
         // The order's lines state the tax only of the whole order.
-        let invoiced: Decimal = invoices.clone().map(SaleDocument::signed_total).sum();
-        if (balance.total? - invoiced).abs() > self.tolerance_of_sale() {
+        let billed: Decimal = invoices.clone().map(SaleDocument::signed_total).sum();
+        if (balance.total? - billed).abs() > self.tolerance_of_sale() {
             return None;
         }
 

@@ -14,6 +14,7 @@ fn everything(ledger: &Ledger) -> BookingOptions {
         credit_notes: Vec::new(),
         payouts: refund_ids.collect(),
         matches: true,
+        sends_documents: true,
     }
 }
 
@@ -82,6 +83,12 @@ fn book(step: &Booking, facts: &mut Vec<String>) -> String {
             ));
             format!("{amount} from {journal} to {customer}")
         }
+        Booking::Send { document } => {
+            let fact = facts.iter_mut().find(|fact| fact.starts_with(&document.0));
+            let fact = fact.expect("the sale has the document");
+            *fact = fact.replace("mail=unsent", "mail=sent");
+            format!("send {}", document.0)
+        }
         Booking::ApplySettings { .. } => panic!("the notation has no settings"),
         Booking::Match(_) => panic!("the notation has no open items"),
     }
@@ -100,6 +107,8 @@ fn describe(obstacle: &Obstacle) -> String {
         } => format!("{amount} may be {}", bookings.join(" or ")),
         Obstacle::ReturnUnknown { amount, .. } => format!("ask about {amount}"),
         Obstacle::NoJournalCovers { amount, .. } => format!("{amount} uncovered"),
+        Obstacle::NoEmailAddress { number } => format!("no address for {number}"),
+        Obstacle::MailFailed { number } => format!("mail of {number} failed"),
         Obstacle::PaidOutInWrongJournal { amount, .. } => format!("take {amount} back"),
         Obstacle::Unproven {
             kind,
@@ -116,6 +125,35 @@ fn check(options: fn(&Ledger) -> BookingOptions, rows: &[(&str, &str, &str)]) {
         let story = book_all(&ledger, facts, &options(&ledger));
         assert_eq!(story, *expected, "{events}: {facts}");
     }
+}
+
+#[test]
+fn our_posted_documents_are_sent_once_and_a_mail_holds_up_no_booking() {
+    const SHIPPED: &str = "pay 100, ship 8";
+    const REFUNDED: &str = "pay 100, ship 8, refund 30";
+    #[rustfmt::skip]
+    check(everything, &[
+        (SHIPPED, "payment 100, invoice 100 mail=unsent", "send invoice 100"),
+        (SHIPPED, "payment 100, invoice 100 mail=sent", ""),
+        (SHIPPED, "payment 100, invoice 100", ""),
+        (SHIPPED, "payment 100, invoice 100 reset mail=unsent", "DraftInvoice"),
+        (REFUNDED, "payment 100, invoice 100 mail=unsent, credit 30 draft mail=unsent", "post credit 30, 30 from card to anna, send invoice 100, send credit 30"),
+        (REFUNDED, "payment 100, invoice 100 mail=failed, credit 30 draft mail=unsent", "post credit 30, 30 from card to anna, send credit 30, mail of I1 failed"),
+        (REFUNDED, "payment 100, invoice 100 mail=nowhere, credit 30 draft mail=nowhere", "post credit 30, 30 from card to anna, no address for I1, no address for C1"),
+        (REFUNDED, "payment 100, invoice 100, credit 30 mail=unsent, unassigned -30", "send credit 30, 30 may be U-30"),
+    ]);
+}
+
+#[test]
+fn without_the_option_no_document_is_sent_or_reported() {
+    let ledger = play("pay 100, ship 8, refund 30").unwrap();
+    let options = BookingOptions {
+        sends_documents: false,
+        ..only_documents(&ledger)
+    };
+
+    let facts = "payment 100, invoice 100 mail=failed, credit 30 mail=unsent";
+    assert_eq!(book_all(&ledger, facts, &options), "");
 }
 
 #[test]

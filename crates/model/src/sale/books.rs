@@ -76,6 +76,22 @@ pub struct SaleDocument {
     pub taxes: Option<TaxByRate>,
     /// What else is checked before the service posts the document.
     pub details: DocumentDetails,
+    /// What has become of its mail to the customer. `None` if the document is not the service's to
+    /// send: staff have posted it, or the service did so while sending was switched off.
+    pub mail: Option<MailStatus>,
+}
+
+/// Where the mail stands with which an ERP sends a document to the customer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MailStatus {
+    /// Nobody has sent the document yet.
+    Unsent,
+    /// Nobody has sent the document yet, and its addressee has no valid e-mail address.
+    NoAddress,
+    /// The ERP has sent the document or is about to, or staff have printed it.
+    Sent,
+    /// The mail server has not taken the mail, or the mail has bounced.
+    Failed,
 }
 
 /// What a document says besides its figures. A connector needs to fill this in only for drafts.

@@ -21,14 +21,15 @@
 //!
 //! Money is in the journal `card` and on `anna`, unless `in=` or `on=` say otherwise, and is not
 //! `matched`. Money and documents can be a `draft` or `cancelled`, and documents can be `reset`.
-//! A document states its taxes only with `tax=`.
+//! A document states its taxes only with `tax=`. It is the service's to send only with `mail=`,
+//! which is `unsent`, `nowhere`, `sent` or `failed`.
 
 use rust_decimal::Decimal;
 
 use super::{
-    Dispatch, DocumentDetails, DocumentOrigin, DocumentStatus, ErpId, MoneyBooking, MoneyOrigin,
-    MoneyStatus, NextInvoice, Sale, SaleBooks, SaleDocument, SaleLine, SaleMoney, SaleShipment,
-    SaleStatus, ShippedPart, UnassignedMoney, Undelivered,
+    Dispatch, DocumentDetails, DocumentOrigin, DocumentStatus, ErpId, MailStatus, MoneyBooking,
+    MoneyOrigin, MoneyStatus, NextInvoice, Sale, SaleBooks, SaleDocument, SaleLine, SaleMoney,
+    SaleShipment, SaleStatus, ShippedPart, UnassignedMoney, Undelivered,
 };
 use crate::ledger::DocumentKind;
 pub(crate) use crate::ledger::tests::play;
@@ -48,6 +49,16 @@ pub(crate) fn taxes(text: &str) -> TaxByRate {
     pairs
         .map(|(rate, amount)| (decimal(rate), decimal(amount)))
         .collect()
+}
+
+fn mail_status(word: &str) -> MailStatus {
+    match word {
+        "unsent" => MailStatus::Unsent,
+        "nowhere" => MailStatus::NoAddress,
+        "sent" => MailStatus::Sent,
+        "failed" => MailStatus::Failed,
+        _ => panic!("unknown status of a mail: {word}"),
+    }
 }
 
 /// The words of one fact.
@@ -124,6 +135,7 @@ impl Fact<'_> {
             total: self.figure(),
             taxes: self.value("tax").map(taxes),
             details: DocumentDetails::default(),
+            mail: self.value("mail").map(mail_status),
         }
     }
 }

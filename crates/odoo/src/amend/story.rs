@@ -275,6 +275,7 @@ fn document(id: i64, words: &[&str]) -> OdooDocument {
         whole_total: total,
         sale_numbers: Vec::new(),
         rows,
+        mail: None,
     }
 }
 

@@ -13,7 +13,7 @@ use model::json::Json;
 use rust_decimal::Decimal;
 use serde_json::{Map, Value, json};
 
-use super::Api;
+use super::{Api, Cached};
 use crate::record::{PAYMENT, PRICE_DIGITS, PRODUCT, SALE, SALE_LINE, STOCK_MOVE, decimal};
 
 const OLDEST: u32 = 17;
@@ -168,6 +168,35 @@ impl Api {
     /// Whether Odoo rejects the notes of a user who has no e-mail address.
     pub(crate) async fn needs_sender(&self) -> Result<bool, Failure> {
         Ok(self.version().await?.major < 19)
+    }
+
+    /// The model and the values of the dialog that sends one document by e-mail, whichever way the
+    /// customer prefers. Only Odoo 17 needs the `template`, by its name in the module `account`.
+    pub(crate) async fn sending_dialog(
+        &self,
+        document_id: i64,
+        template: &str,
+    ) -> Result<(&'static str, Value), Failure> {
+        let login = self.login().await?;
+        let is_17 = login.is_some_and(|login| login.dialect.version.major == 17);
+        if !is_17 {
+            let by_email = json!({"email": {"checked": true}});
+            let values = json!({"move_id": document_id, "sending_method_checkboxes": by_email});
+            return Ok(("account.move.send.wizard", values));
+        }
+
+        let Cached::Id(template_id) = self.cached("account", template).await? else {
+            return Err(Failure::Misconfigured(format!(
+                "the mail template account.{template} is missing"
+            )));
+        };
+        let values = json!({
+            "move_ids": [[6, 0, [document_id]]],
+            "mail_template_id": template_id,
+            "checkbox_send_mail": true,
+            "checkbox_download": false,
+        });
+        Ok(("account.move.send", values))
     }
 
     /// Reads units, each with the decimal places of its quantities. Since Odoo 20 a unit has no

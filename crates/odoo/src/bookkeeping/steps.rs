@@ -1,16 +1,16 @@
-//! Executes one step of the bookkeeping. Each step can be repeated without booking anything twice.
+//! Executes one step of the bookkeeping. Each step but a [`mail`] can be repeated without a second
+//! effect.
 
 use chrono::NaiveDate;
 use connector::Failure;
-use connector::erp::{self, Outgoing, comparison, value};
+use connector::erp::{self, Outgoing, comparison};
 use model::booking::{Booking, Payout};
 use model::ledger::{DocumentKind, Ledger, RefundEntry};
 use model::sale::{ErpId, payout_name};
 use rust_decimal::Decimal;
 use serde_json::json;
 
-use super::rows;
-use crate::api::Reply;
+use super::{mail, rows};
 use crate::external_id::ExternalId;
 use crate::failure::accepted;
 use crate::payment::{self, Direction};
@@ -37,18 +37,28 @@ pub(super) async fn execute(
             add_rounding(session, message, ledger, odoo_id(document), *amount).await?;
         }
         Booking::ApplySettings { document } => {
-            rows::apply_settings(session, ledger, draft(sale, document)).await?;
+            rows::apply_settings(session, ledger, document_of(sale, document)).await?;
         }
         Booking::Post { document, book_on } => {
-            return post(session, message, sale, draft(sale, document), *book_on).await;
+            return post(
+                session,
+                message,
+                sale,
+                document_of(sale, document),
+                *book_on,
+            )
+            .await;
         }
         Booking::PayOut(payout) => return pay_out(session, message, ledger, sale, payout).await,
         Booking::Match(items) => match_items(session, items).await?,
+        Booking::Send { document } => {
+            mail::send(session, message, document_of(sale, document)).await?;
+        }
     }
     Ok(false)
 }
 
-fn draft<'a>(sale: &'a OdooSale, id: &ErpId) -> &'a OdooDocument {
+fn document_of<'a>(sale: &'a OdooSale, id: &ErpId) -> &'a OdooDocument {
     sale.documents
         .iter()
         .find(|document| document.id == odoo_id(id))
@@ -62,22 +72,7 @@ async fn create_invoice(session: &Session<'_>, sale_id: i64) -> Result<(), Failu
 
     let values =
         json!({"sale_order_ids": [[6, 0, [sale_id]]], "advance_payment_method": "delivered"});
-    let reply = session
-        .api
-        .call(INVOICING_DIALOG, "create", &json!({"vals_list": [values]}))
-        .await?;
-    let Reply::Done(created) = reply else {
-        return accepted(reply, WHAT);
-    };
-
-    let dialog = created
-        .as_array()
-        .and_then(|ids| value::id(ids.first()?, &[]))
-        .ok_or_else(|| {
-            Failure::NotDelivered(
-                "the ERP did not return the id of its invoicing dialog".to_owned(),
-            )
-        })?;
+    let dialog = session.open_dialog(INVOICING_DIALOG, values, WHAT).await?;
     session
         .press(INVOICING_DIALOG, "create_invoices", &[dialog], WHAT)
         .await
@@ -127,6 +122,11 @@ async fn post(
     let day = book_on.or(draft.day).unwrap_or(options.day(message.now));
     let is_period_closed =
         period::note_if_closed(session, sale.id, Journal::Sales, noun, day).await?;
+
+    // The note comes first, because no later attempt could tell who has posted the document.
+    if session.options.bookkeeping.send_invoices {
+        mail::announce(session, draft).await?;
+    }
 
     let arguments = json!({"ids": [draft_id], "context": {"tz": options.zone().name()}});
     let reply = posting::post_draft(session, DOCUMENT, &arguments).await?;

@@ -22,6 +22,15 @@ pub(crate) async fn read(session: &Session<'_>) -> Result<Json, Failure> {
     Ok(companies.pop().unwrap_or(Json::Null))
 }
 
+/// Whether the company has an e-mail address. Without one, Odoo sends mails as the API user.
+pub(crate) async fn has_email_address(session: &Session<'_>) -> Result<bool, Failure> {
+    let api = &session.api;
+
+    let domain = json!([["id", "=", api.company_id().await?]]);
+    let companies = api.search("res.company", domain, &["email"]).await?;
+    Ok(companies.iter().any(|one| one.text("email").is_some()))
+}
+
 /// The id of the price list that gives a sale this currency. The company's own currency needs none.
 pub(crate) async fn pricelist(
     session: &Session<'_>,

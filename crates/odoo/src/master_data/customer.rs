@@ -84,7 +84,7 @@ pub(crate) async fn find_or_create(
     let own_id = external_id(session.tenant, order, &message.reference);
     let mut customer = match find_customer(session, order, &own_id).await? {
         Some(customer) => customer,
-        None => create_customer(api, order, &own_id, billing, message).await?,
+        None => create_customer(session, order, &own_id, billing, message).await?,
     };
 
     let mut contacts = Vec::new();
@@ -100,7 +100,7 @@ pub(crate) async fn find_or_create(
     {
         let key = digest([own_id.name(), name_key(&name).as_str()]);
         let id = ExternalId::of(&[session.tenant, "buyer", &key]);
-        customer = create_customer(api, order, &id, billing, message).await?;
+        customer = create_customer(session, order, &id, billing, message).await?;
         contacts = contacts_of(api, &customer).await?;
     }
 
@@ -273,17 +273,19 @@ async fn with_email(api: &Api, order: &Order, email: &str) -> Result<Vec<i64>, F
 }
 
 async fn create_customer(
-    api: &Api,
+    session: &Session<'_>,
     order: &Order,
     id: &ExternalId,
     address: Option<&Address>,
     message: &Outgoing,
 ) -> Result<MainContact, Failure> {
+    let api = &session.api;
+
     let mut row = customer_columns(order, id, address);
     if let Some(address) = address {
         row = with_state(api, row, address).await?;
     }
-    if let Some(code) = locale::language(api, order).await? {
+    if let Some(code) = locale::language(session, order).await? {
         row.push(("lang", code));
     }
 
@@ -312,7 +314,7 @@ async fn address(
         return Ok(id);
     }
 
-    if let Some(code) = locale::language(api, family.order).await? {
+    if let Some(code) = locale::language(session, family.order).await? {
         columns.push(("lang", code));
     }
     let parent = family.customer.to_string();

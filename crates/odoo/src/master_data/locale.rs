@@ -7,14 +7,27 @@ use model::order::{Address, Order};
 use serde_json::json;
 
 use crate::api::Api;
+use crate::session::Session;
 
-/// The code of the active language for the order's locale.
-pub(super) async fn language(api: &Api, order: &Order) -> Result<Option<String>, Failure> {
+/// The code of the active language for the order's locale, or else for the connection's default.
+pub(super) async fn language(
+    session: &Session<'_>,
+    order: &Order,
+) -> Result<Option<String>, Failure> {
     let customer = order.customer.as_ref();
-    let Some(locale) = customer.and_then(|customer| customer.locale.as_ref()) else {
-        return Ok(None);
-    };
+    let of_order = customer.and_then(|customer| customer.locale.as_deref());
+    let default = session.options.default_language.as_deref();
 
+    for locale in of_order.into_iter().chain(default) {
+        if let Some(code) = active_language(&session.api, locale).await? {
+            return Ok(Some(code));
+        }
+    }
+    Ok(None)
+}
+
+/// The code of the active language that is closest to a locale, such as `de_DE` for `de-AT`.
+pub(crate) async fn active_language(api: &Api, locale: &str) -> Result<Option<String>, Failure> {
     let active = api.search("res.lang", json!([]), &["code"]).await?;
     let codes: Vec<&str> = active.iter().filter_map(|row| row.text("code")).collect();
     Ok(closest(locale, &codes).map(str::to_owned))

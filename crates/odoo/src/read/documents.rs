@@ -7,7 +7,7 @@ use chrono::NaiveDate;
 use connector::erp::value::{id, records, text};
 use model::json::Json;
 use model::ledger::DocumentKind;
-use model::sale::{Addressee, DocumentOrigin, DocumentStatus, SaleDocument};
+use model::sale::{Addressee, DocumentOrigin, DocumentStatus, MailStatus, SaleDocument};
 use model::tax::TaxByRate;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::domain::Domain;
 use super::external_ids::ExternalIds;
 use super::head::{self, SaleHead, erp_id};
-use super::{details, taxes};
+use super::{details, mails, taxes};
 use crate::external_id::ExternalId;
 use crate::options::Options;
 use crate::record::{Price, figure, ids, is_set, linked_id, number_of, state};
@@ -55,6 +55,8 @@ pub(crate) struct OdooDocument {
     /// The numbers of the sales that it was made for.
     pub(crate) sale_numbers: Vec<String>,
     pub(crate) rows: Vec<DocumentRow>,
+    /// `None` if it is not the service's to send.
+    pub(crate) mail: Option<MailStatus>,
 }
 
 /// A row of a document that charges or credits something. Sections and notes are none.
@@ -137,6 +139,7 @@ impl OdooDocument {
             total: self.total,
             taxes: self.taxes.clone(),
             details: details::of(self, options),
+            mail: self.mail,
         }
     }
 }
@@ -298,6 +301,7 @@ impl DocumentRecords {
             whole_total,
             sale_numbers: sale_numbers(record).map(str::to_owned).collect(),
             rows: own_rows,
+            mail: mails::status(record),
         })
     }
 

@@ -13,6 +13,7 @@ use super::external_ids::ExternalIds;
 use super::goods::{self, LineDetails};
 use super::head::{self, SaleHead};
 use super::items::{self, Item, MoneyRecords};
+use super::mails;
 use crate::external_id::ExternalId;
 use crate::master_data::fiscal_position;
 use crate::master_data::units::Units;
@@ -91,8 +92,12 @@ pub(super) async fn documents(
     sales: &[SaleHead],
     found: &mut DocumentRecords,
 ) -> Result<(), Failure> {
-    let domain = documents::domain(sales);
-    found.records = search(session, DOCUMENT, domain, documents::fields()).await?;
+    let mut fields = documents::fields();
+    if session.options.bookkeeping.send_invoices {
+        mails::add_fields(&mut fields);
+    }
+
+    found.records = search(session, DOCUMENT, documents::domain(sales), fields).await?;
 
     let credit_notes = found.credit_note_ids();
     add_external_ids(session, DOCUMENT, credit_notes, &mut found.external_ids).await

@@ -6,7 +6,7 @@ use connector::erp::tax::tax_free_scopes;
 use serde_json::json;
 
 use crate::api::{Api, records};
-use crate::master_data::{company, fiscal_position};
+use crate::master_data::{company, fiscal_position, locale};
 use crate::record::{PRODUCT, ids};
 use crate::rights;
 use crate::session::Session;
@@ -34,6 +34,11 @@ pub(super) async fn problems(session: &Session<'_>) -> Result<Vec<String>, Failu
                 "invoices need an active sales journal; create one, or install a chart of accounts";
             problems.push(text.to_owned());
         }
+    }
+
+    if bookkeeping.send_invoices && !company::has_email_address(session).await? {
+        let text = "--send-invoices needs a sender; give the company an e-mail address";
+        problems.push(text.to_owned());
     }
 
     if bookkeeping.pay_out_refunds {
@@ -68,6 +73,8 @@ pub(super) async fn advice(session: &Session<'_>) -> Result<Vec<String>, Failure
         advice.extend(on_tax_free_orders(session).await?);
     }
 
+    advice.extend(on_language(session).await?);
+
     if invoice == Some(InvoiceWhen::Paid)
         && let Some(codes) = invoiced_on_delivery(&session.api, "consu").await?
     {
@@ -86,6 +93,25 @@ pub(super) async fn advice(session: &Session<'_>) -> Result<Vec<String>, Failure
         ));
     }
     Ok(advice)
+}
+
+/// Says if invoices and mails may be in a language that nobody has chosen.
+async fn on_language(session: &Session<'_>) -> Result<Option<String>, Failure> {
+    let Some(language) = &session.options.default_language else {
+        let text = "set --default-language; without it, Odoo chooses the language of an invoice \
+                    and its mail if the order names none";
+        let sends_invoices = session.options.bookkeeping.send_invoices;
+        return Ok(sends_invoices.then(|| text.to_owned()));
+    };
+
+    let active = locale::active_language(&session.api, language).await?;
+    if active.is_some() {
+        return Ok(None);
+    }
+
+    Ok(Some(format!(
+        "warning: --default-language {language} has no effect; activate that language in Odoo"
+    )))
 }
 
 /// Names the kinds of tax-free order whose invoice would have no known reason.

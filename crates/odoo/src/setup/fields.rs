@@ -4,8 +4,8 @@
 use connector::Failure;
 use serde_json::json;
 
-use crate::api::Api;
 use crate::record::SALE;
+use crate::session::Session;
 
 /// Models, each with the names that its fields have in Odoo 19.
 type Fields = &'static [(&'static str, &'static str)];
@@ -52,8 +52,9 @@ const REQUIRED: Fields = &[
     ("product.pricelist", "currency_id name"),
     (
         "product.product",
-        "default_code invoice_policy is_storable name outgoing_qty product_tmpl_id \
-         property_account_income_id qty_available sale_ok taxes_id type uom_id virtual_available",
+        "currency_id default_code invoice_policy is_storable lst_price name outgoing_qty \
+         product_tmpl_id property_account_income_id qty_available sale_ok taxes_id type uom_id \
+         virtual_available",
     ),
     (
         "res.company",
@@ -121,6 +122,16 @@ const OF_KITS: Fields = &[
     ),
 ];
 
+const OF_SENDING: Fields = &[
+    (
+        "account.move",
+        "invoice_user_id is_being_sent is_move_sent message_ids",
+    ),
+    ("mail.message", "notification_ids"),
+    ("mail.notification", "notification_status res_partner_id"),
+    ("res.company", "email"),
+];
+
 /// The model and field that show an optional app, and the fields that are then used.
 const OPTIONAL: [(&str, &str, Fields); 2] = [
     (SALE, "carrier_id", OF_CARRIERS),
@@ -128,8 +139,13 @@ const OPTIONAL: [(&str, &str, Fields); 2] = [
 ];
 
 /// Fails with the fields that Odoo lacks, or hides from the API user.
-pub(super) async fn check(api: &Api) -> Result<(), Failure> {
+pub(super) async fn check(session: &Session<'_>) -> Result<(), Failure> {
+    let api = &session.api;
+
     let mut used = REQUIRED.to_vec();
+    if session.options.bookkeeping.send_invoices {
+        used.extend(OF_SENDING);
+    }
     for (model, field, fields) in OPTIONAL {
         if api.field(model, field).await?.is_some() {
             used.extend(fields);

@@ -21,13 +21,14 @@ impl InboxPlanner<'_> {
             _ => {}
         }
 
-        // A snapshot has the whole order, so it makes up for an earlier unreadable event.
+        // A snapshot has the whole order, so it makes up for an earlier unreadable event. It is
+        // applied only if it has everything that the shop had lost.
         let brought_snapshot = matches!(
             kind,
             EventKind::Placed | EventKind::Updated | EventKind::Fetched
         );
         if !brought_snapshot {
-            self.keep_issues(&[IssueCode::EventUnreadable]);
+            self.keep_issues(&[IssueCode::EventUnreadable, IssueCode::LostInShop]);
         }
 
         // The doubt about which snapshot is the newest ends with a later date, with a snapshot that

@@ -360,6 +360,11 @@ impl InboxPlanner<'_> {
     fn check_deleted(&mut self, ours: &OurOrder) {
         self.keep_issues(&[IssueCode::CancelRejected]);
 
+        // Nobody has deleted an order that was lost in a restore, so it is still wanted.
+        if self.is_known_to_be_lost() {
+            return;
+        }
+
         let is_reported = self.has_issue(IssueCode::OrderDeleted);
         if is_reported || !was_shipped_by(ours, self.last_changed_at()) {
             self.raise(Issue::new(IssueCode::OrderDeleted));

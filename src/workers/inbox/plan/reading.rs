@@ -5,6 +5,7 @@
 //! number, that the connector adds to the lines of an address.
 
 use connector::shop::variation_of;
+use model::ledger::Fulfilment;
 use model::order::{Address, Order, OrderLine, diff};
 
 use super::{InboxPlanner, OurOrder};
@@ -61,6 +62,7 @@ impl InboxPlanner<'_> {
         let our_order = ours.ledger.order();
         let reading_changed_at = self.facts.shop.reading_changed_at;
         let was_read_differently = reading_changed_at.is_some_and(|at| ours.created_at <= at);
+        let shop_order = &without_late_pickup_point(ours, shop_order);
         let mut order = shop_order.clone();
 
         for line in &mut order.items {
@@ -95,6 +97,30 @@ impl InboxPlanner<'_> {
 
         order
     }
+}
+
+/// Returns the shop's order without a pickup point that our order lacks, if all goods have left.
+/// New settings or a new version may read that pickup point only now, when it changes nothing.
+fn without_late_pickup_point(ours: &OurOrder, shop_order: &Order) -> Order {
+    let mut order = shop_order.clone();
+
+    let our_address = ours.ledger.order().shipping_address.as_ref();
+    let has_pickup_point = our_address.is_some_and(|address| address.pickup_point_id.is_some());
+    let has_left = ours.ledger.fulfilment() == Fulfilment::Shipped;
+    if has_pickup_point || !has_left {
+        return order;
+    }
+
+    let Some(address) = &mut order.shipping_address else {
+        return order;
+    };
+    let was_removed = address.pickup_point_id.take().is_some();
+
+    // An order without a shipping address has got one only to hold the pickup point.
+    if was_removed && our_address.is_none() && address.lines.is_empty() {
+        order.shipping_address = None;
+    }
+    order
 }
 
 /// The versions of one address of an order: its billing address, or its shipping address.

@@ -402,7 +402,11 @@ impl<'a> InboxPlanner<'a> {
     /// do not cover this refund.
     fn returned_via(&self, refund: &ShopRefund) -> Option<ReturnedVia> {
         let is_relevant = self.facts.shop.has_api || self.facts.bookkeeping.pay_out_refunds;
-        refund.returned_via.filter(|_| is_relevant)
+        if !is_relevant {
+            return None;
+        }
+
+        refund.returned_via
     }
 
     /// Whether a refund is older than the key retention. Version 0.1 forgot after that time that an

@@ -40,8 +40,10 @@ impl ToShop {
         if connection.kind == NO_ERP {
             return Err(Failure::NoDestination);
         }
+
+        let access = gateways.access_for(connection.into());
         if connection.kind == webhook::KIND {
-            let webhook = ShopWebhook::open(connection.into(), &gateways.access)?;
+            let webhook = ShopWebhook::open(connection.into(), access)?;
             return Ok(ToShop {
                 gateway: Box::new(webhook),
                 is_api: false,
@@ -55,7 +57,7 @@ impl ToShop {
         };
         let connector = connectors::shop(&connection.kind).ok_or_else(unknown)?;
         Ok(ToShop {
-            gateway: connector.notifier(connection.into(), &gateways.access)?,
+            gateway: connector.notifier(connection.into(), access)?,
             is_api: true,
         })
     }

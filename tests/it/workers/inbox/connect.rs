@@ -25,7 +25,8 @@ impl Behaviour for Webhooks {
     }
 
     fn execute(&mut self, request: &Request) -> String {
-        let Some(rest) = request.path.strip_prefix("/wp-json/wc/v3/webhooks") else {
+        let path = request.path.split('?').next().unwrap_or_default();
+        let Some(rest) = path.strip_prefix("/wp-json/wc/v3/webhooks") else {
             return Self::not_found();
         };
         if request.method == "GET" {
@@ -94,6 +95,31 @@ on_either_database! {
         }
     }
 
+    async fn connect_keeps_a_private_address_allowed_while_the_url_stays(world: World) {
+        world.shop();
+        let (shop, moved) = (Scripted::<Webhooks>::start(), Scripted::<Webhooks>::start());
+        let run = |shop: &Scripted<Webhooks>, option: &str| {
+            let command = format!(
+                "shop connect --tenant {TENANT} --channel {CHANNEL} --url http://{} --api-key-env {} \
+                 --public-url https://orders.example --skip-url-check {option}",
+                shop.address(),
+                KEY.0,
+            );
+            let arguments: Vec<&str> = command.split_whitespace().collect();
+            process::run(world.database().url(), &arguments, &[KEY])
+        };
+
+        for option in ["--allow-private", ""] {
+            let output = run(&shop, option);
+            assert!(output.status.success(), "{output:?}");
+            assert_eq!(world.count("connections WHERE allow_private"), 1);
+        }
+
+        let output = run(&moved, "");
+        assert!(!output.status.success(), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("--allow-private"), "{output:?}");
+    }
+
     async fn connect_creates_and_repairs_only_our_webhooks(world: World) {
         world.shop();
         world.restart(&[KEY]).await;
@@ -107,7 +133,9 @@ on_either_database! {
         assert_eq!((webhooks().len(), world.count("shops")), (1, 0));
         shop.script(CREATE, &[Action::ExecuteThenCut]);
         assert!(!succeeds(&[]));
-        assert!(succeeds(&["--settings", r#"{"holdUntilPaid":["bacs"]}"#, "--note", "Versandt"]));
+        let connected = connect(&world, &shop, &["--settings", r#"{"holdUntilPaid":["bacs"]}"#, "--note", "Versandt"]);
+        let said = String::from_utf8_lossy(&[connected.stdout, connected.stderr].concat()).into_owned();
+        assert!(connected.status.success() && !said.contains("restart") && !said.contains("is connected to"), "{said}");
         let created = webhooks();
         assert_eq!((created.len(), &created[0]), (5, &foreign));
         assert!(!json!(created).to_string().contains("cs_2"));
@@ -125,6 +153,20 @@ on_either_database! {
         assert_eq!(world.count("shops WHERE settings LIKE '%bacs%'"), 1);
         assert_eq!(world.count("connections WHERE kind = 'woocommerce' AND options LIKE '%Versandt%'"), 1);
         assert_eq!(world.count("inbox_events"), 0);
+    }
+
+    async fn connect_decides_for_polls_and_notifications_whether_the_key_goes_into_urls(world: World) {
+        world.shop();
+        let shop = Scripted::<Webhooks>::start();
+        for (option, expected) in [("--note=Sent", 0), ("--key-in-url", 1), ("--settings={}", 1), ("--key-in-url=false", 0)] {
+            let output = connect(&world, &shop, &["--skip-url-check", option]);
+            assert!(output.status.success(), "{output:?}");
+
+            let polls = world.count(r#"shops WHERE settings LIKE '%"keyInUrl":true%'"#);
+            let notifications = world.count(r#"connections WHERE options LIKE '%"keyInUrl":true%'"#);
+            assert_eq!((polls, notifications), (expected, expected), "{option}");
+        }
+        assert_eq!(world.count("connections WHERE options LIKE '%Sent%'"), 1);
     }
 
     async fn the_previous_secret_is_accepted_until_it_is_removed(world: World) {

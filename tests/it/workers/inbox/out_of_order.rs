@@ -345,7 +345,7 @@ on_either_database! {
         for is_ill in [true, false] {
             api.with(|api| api.is_ill = is_ill);
             poll(&world).await;
-            assert_eq!(has_only(&world, "order_deleted"), !is_ill);
+            assert_eq!(has_only(&world, "lost_in_shop"), !is_ill);
         }
     }
 }

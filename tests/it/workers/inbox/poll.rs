@@ -34,6 +34,12 @@ pub(super) struct Api {
     unrouted: &'static str,
     /// It does not even show the old order that it has beside `orders`.
     pub(super) is_ill: bool,
+    /// The ids of the orders on which its PHP crashes.
+    pub(super) crashes_on: Vec<u64>,
+    /// Its host removes the `Authorization` header.
+    pub(super) removes_header: bool,
+    /// The path and query of each request.
+    pub(super) urls: Vec<String>,
     /// It gives its first page, whatever it is asked for.
     repeats: bool,
     /// It waits here twice: when it has its first question, and before it answers that.
@@ -53,7 +59,18 @@ impl Behaviour for Api {
     }
 
     fn execute(&mut self, request: &Request) -> String {
-        let is_asked_by_header = request.header("authorization") == "Basic Y2tfMTpjc18y";
+        self.urls.push(request.path.clone());
+        let authorization = if self.removes_header {
+            ""
+        } else {
+            request.header("authorization")
+        };
+        if authorization.starts_with("OAuth ") {
+            let incomplete = r#"{"code":"woocommerce_rest_authentication_missing_parameter"}"#;
+            return http_response(401, "", incomplete);
+        }
+
+        let is_asked_by_header = authorization == "Basic Y2tfMTpjc18y";
         if !is_asked_by_header
             && !request
                 .path
@@ -65,6 +82,37 @@ impl Behaviour for Api {
             gate.wait();
             gate.wait();
         }
+
+        let response = self.respond(request);
+        let has_order = |id: &u64| response.contains(&format!(r#""id":{id},"#));
+        if self.crashes_on.iter().any(has_order) {
+            return http_response(500, "", r#"{"code":"internal_server_error"}"#);
+        }
+        response
+    }
+
+    fn rejection(_: &str) -> String {
+        http_response(401, "", r#"{"code":"woocommerce_rest_cannot_view"}"#)
+    }
+
+    fn not_found() -> String {
+        http_response(200, "", "[]")
+    }
+}
+
+/// The part of a list that a query asks for.
+fn page_of<'a>(orders: impl Iterator<Item = &'a Value>, query: &str) -> Vec<Value> {
+    let number = |name: &str| {
+        let value = query.split('&').find_map(|part| part.strip_prefix(name))?;
+        Some(value.parse::<usize>().expect("it is a number"))
+    };
+    let size = number("per_page=").unwrap_or(10);
+    let first = number("offset=").unwrap_or(size * (number("page=").unwrap_or(1) - 1));
+    orders.skip(first).take(size).cloned().collect()
+}
+
+impl Api {
+    fn respond(&mut self, request: &Request) -> String {
         let (path, query) = request.path.split_once('?').unwrap_or((&request.path, ""));
         if path.ends_with("/notes") {
             return http_response(
@@ -121,7 +169,7 @@ impl Behaviour for Api {
                     .any(|id| order["id"].as_u64() == id.parse().ok())
                     && order["status"] != "trash"
             };
-            let found: Vec<&Value> = self.orders.iter().filter(is_meant).collect();
+            let found = page_of(self.orders.iter().filter(is_meant), query);
             return http_response(200, self.headers, &json!(found).to_string());
         }
         let found = if request.path.contains("/webhooks") {
@@ -136,16 +184,6 @@ impl Behaviour for Api {
         http_response(200, "", &format!("{}{}", self.warning, Value::from(found)))
     }
 
-    fn rejection(_: &str) -> String {
-        http_response(401, "", r#"{"code":"woocommerce_rest_cannot_view"}"#)
-    }
-
-    fn not_found() -> String {
-        http_response(200, "", "[]")
-    }
-}
-
-impl Api {
     fn changed(&mut self, path: &str) -> Vec<Value> {
         let url = url::Url::parse(&format!("http://shop{path}")).expect("it is a path");
         let asked = |name: &str| {
@@ -168,8 +206,8 @@ impl Api {
                 "true".into()
             )
         );
-        let number = |name: &str| asked(name).parse::<usize>().expect("it is a number");
-        let (since, size, page) = (asked("modified_after"), number("per_page"), number("page"));
+        let size: usize = asked("per_page").parse().expect("it is a number");
+        let since = asked("modified_after");
         let since = since.replace("2026-03-29T02", "2026-03-29T03"); // Its clock skips this hour.
         let modified = |order: &Value| {
             order["date_modified_gmt"]
@@ -184,7 +222,7 @@ impl Api {
         let found = self.orders.iter().filter(|order| {
             modified(order) > since && (order["status"] == "trash") == path.contains("status=trash")
         });
-        found.skip(size * (page - 1)).take(size).cloned().collect()
+        page_of(found, path)
     }
 }
 
@@ -353,9 +391,9 @@ on_either_database! {
         connect(&world, &api);
         api.with(|api| api.orders = vec![Capture::read("01b").json()]);
         let desk = world.caller(TENANT, "anna", &["operations:read"]);
-        // A rejected key is tried in the address, too.
-        api.script("/wp-json/wc/v3/orders", &[Action::Reject, Action::Reject, Action::Page(200), Action::Page(403), Action::Page(503), Action::Cut]);
-        for words in ["the status 401", "is it in maintenance", "a firewall", "the status 503", "the connection closed"] {
+        // After a 401, a further request finds out why.
+        api.script("/wp-json/wc/v3/orders", &[Action::Reject, Action::Execute, Action::Page(200), Action::Page(403), Action::Page(503), Action::Cut]);
+        for words in ["does not know the key", "is it in maintenance", "a firewall", "the status 503", "the connection closed"] {
             poll(&world).await;
             assert_eq!((world.count("inbox_events"), is_polled_soon(&world)), (0, true), "{words}");
             let shops = desk.get("/v1/connections").await.expect(200).json()["shops"].clone();
@@ -384,7 +422,7 @@ on_either_database! {
         poll(&world).await;
         assert_eq!((orders(&world).len(), codes(&world)), (2, Vec::new()));
 
-        // The first goes into the trash, and the second for good. None has a new date.
+        // The first goes into the trash, and the second vanishes. None has a new date.
         let second = api.with(|api| {
             "<b>Warning</b>: x<br />\n".clone_into(&mut api.warning);
             api.orders[0]["status"] = json!("trash");
@@ -392,8 +430,7 @@ on_either_database! {
         });
         for _ in 0..2 {
             poll(&world).await;
-            let codes = codes(&world);
-            assert!(codes.len() == 2 && codes.iter().all(|code| code == "order_deleted"), "{codes:?}");
+            assert_eq!(codes(&world), ["lost_in_shop", "order_deleted"]);
         }
         api.with(|api| {
             api.orders[0]["status"] = json!("processing");

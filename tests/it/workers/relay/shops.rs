@@ -274,13 +274,30 @@ on_either_database! {
 
     async fn cancel_after_shipment_needs_operator_and_leaks_no_key(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
-        sold.shop.script("GET notes", &[Action::Page(401), Action::RejectWith("no ?consumer_secret=cs here")]);
+        let url = format!("http://{}", sold.shop.address());
+        tell(&world, CHANNEL, &["woocommerce", "--url", &url, "--secret-env", KEY.0, "--key-in-url"]);
+        sold.shop.with(|shop| shop.needs_key_in_url = true);
+        sold.shop.script("GET notes", &[Action::RejectWith("no ?consumer_secret=cs here")]);
         let told = text(&sold.ship("OUT/1", json!({"items": [{"lineId": "108", "qty": 1}]})).await, "operationId");
         cancelled(&world, &sold.order_id, b"SO-1/cancelled").await;
         sold.relay.drain(&world).await;
         assert_eq!(operation(&sold.erp, &told).await["shop"]["attempts"][0]["detail"], "the shop returned 503 'no ?consumer_secret=… here'");
         let stuck = sold.erp.get("/v1/stuck").await.expect(200).json()["stuck"].take();
         assert_eq!((&stuck[0]["kind"], sold.status().as_str()), (&json!("order.cancelled_at_erp"), "processing"));
+    }
+
+    async fn shipment_waits_until_the_key_may_go_into_the_url(world: World) {
+        let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
+        sold.shop.with(|shop| shop.needs_key_in_url = true);
+        sold.ship("OUT/1", json!({})).await;
+        sold.step().await;
+        assert_eq!(world.count("connections WHERE last_error LIKE '%--key-in-url%'"), 1);
+        assert_eq!(sold.listed("notes", "note"), Vec::<String>::new());
+
+        let url = format!("http://{}", sold.shop.address());
+        tell(&world, CHANNEL, &["woocommerce", "--url", &url, "--secret-env", KEY.0, "--key-in-url"]);
+        sold.relay.drain(&world).await;
+        assert_eq!(sold.listed("notes", "note"), ["Shipped: OUT/1"]);
     }
 
     async fn shipment_does_not_complete_order_with_reused_id(world: World) {
@@ -414,7 +431,7 @@ on_either_database! {
 
     async fn unavailable_shop_blocks_no_other_and_resend_follows_lookup(world: World) {
         let (sold, home_made) = (Sold::by_a_shop_with(&world, &["notes"], true).await, FakeErp::start());
-        sold.shop.script("POST notes", &[Action::Error(401, "read only"); 40]);
+        sold.shop.with(|shop| shop.has_read_key = true);
         sold.ship("OUT/1", json!({})).await;
         home_made.verify(SECRET.1);
         home_made.script(&[Step::AcceptThenCut]);
@@ -436,7 +453,7 @@ on_either_database! {
         let all = sold.erp.get("/v1/connections").await.expect(200).json()["connections"].take();
         let states = [2, 3].map(|at| json!([all[at]["destination"], all[at]["state"]]));
         assert_eq!(states, [json!(["shop:web", "working"]), json!(["shop:woocommerce/sk", "resting"])]);
-        assert!(page_at(&world, "/desk").await.contains("the key needs the permission Read/Write"));
+        assert!(page_at(&world, "/desk").await.contains("the key lacks the permission Read/Write"));
         let mut db = order_service::db::Db::open(&relay_config(world.database(), &[]).database).expect("it takes connections");
         let readings = order_service::workers::collector::read(&mut db).expect("the database works");
         assert!(readings.iter().any(|reading| reading.labels == [TENANT.as_str(), "shop:woocommerce/sk", "misconfigured"]));

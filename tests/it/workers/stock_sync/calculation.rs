@@ -1,5 +1,6 @@
 //! The pure functions of a round, as tables.
 
+use connector::price_sync::ShopPrice;
 use connector::stock::{Figure, Product, ProductId, ShopStock};
 use order_service::workers::stock_sync::plan::{StockFacts, Unknown, delta, plan};
 use rust_decimal::Decimal;
@@ -9,9 +10,11 @@ fn product(id: i64, sku: &str, stock: ShopStock) -> Product {
         id: ProductId { parent: None, id },
         sku: (!sku.is_empty()).then(|| sku.to_owned()),
         stock,
+        price: ShopPrice::Derived,
         language: None,
         has_variations: false,
         has_open_choice: false,
+        is_unmapped: false,
     }
 }
 
@@ -37,6 +40,7 @@ fn the_target_is_what_is_available_and_known_to_be_unsold() {
     ] {
         let facts = StockFacts {
             products: vec![product(1, "A", ShopStock::Quantity(Decimal::from(in_shop)))],
+            unreadable: Vec::new(),
             available: [(
                 "A".to_owned(),
                 Figure::Quantity(available.parse().expect("a decimal")),

@@ -1,8 +1,9 @@
-//! A WooCommerce that keeps stock, and the fake Odoo with a warehouse.
+//! A WooCommerce that keeps stock and prices, and the fake Odoo with a warehouse.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Barrier};
 
+use rust_decimal::Decimal;
 use serde_json::{Value, json};
 
 use support::erp::{Request, http_response};
@@ -11,7 +12,8 @@ use support::scripted::Behaviour;
 
 /// The names of the shop's requests in a script.
 pub const WRITE: &str = "batch";
-const PROBE: &str = "probe";
+pub const PROBE: &str = "probe";
+pub const PRICE_WRITE: &str = "prices";
 pub const ORDERS: &str = "orders";
 
 /// The first request of a reading of the ERP's stock.
@@ -33,6 +35,12 @@ pub struct Store {
     pub locked: Option<i64>,
     /// The product whose update ends the request with a fatal error.
     pub crashing: Option<i64>,
+    /// The product that ends each listing of it with a fatal error.
+    pub unlistable: Option<i64>,
+    /// Whether its prices include tax.
+    pub has_gross_prices: bool,
+    /// What a plugin makes of each price that is written.
+    pub rounds_prices_to: Option<&'static str>,
     /// Whether it lacks the list of all variations, as before version 10.3.
     pub is_old: bool,
     /// Happens when the orders are next listed, which is after a round has read the products.
@@ -49,7 +57,8 @@ impl Store {
 
     /// Like [`Store::add`], with these fields.
     pub fn add_with(&mut self, id: i64, sku: &str, fields: &Value) {
-        let mut product = json!({"id": id, "parent_id": 0, "type": "simple", "sku": sku, "manage_stock": true, "stock_quantity": 0});
+        let mut product = json!({"id": id, "parent_id": 0, "type": "simple", "sku": sku, "manage_stock": true, "stock_quantity": 0,
+            "regular_price": "10", "sale_price": ""});
         for (name, value) in fields.as_object().expect("an object") {
             product[name] = value.clone();
         }
@@ -69,6 +78,18 @@ impl Store {
     pub fn set(&mut self, id: i64, quantity: i64) {
         self.peak = self.peak.max(quantity);
         self.products.get_mut(&id).expect("it exists")["stock_quantity"] = quantity.into();
+    }
+
+    /// As in WooCommerce, a sale price that is not below the new price is deleted.
+    fn set_price(&mut self, id: i64, price: &str) {
+        let price = self.rounds_prices_to.unwrap_or(price);
+        let product = self.products.get_mut(&id).expect("it exists");
+        product["regular_price"] = json!(price);
+
+        let decimal = |price: &Value| price.as_str()?.parse::<Decimal>().ok();
+        if decimal(&product["sale_price"]) >= decimal(&product["regular_price"]) {
+            product["sale_price"] = json!("");
+        }
     }
 
     /// Sells one piece of product 1 if there is one, and returns the order.
@@ -99,7 +120,7 @@ impl Store {
         self.adjust(1, 1);
     }
 
-    fn list(&self, url: &url::Url, parent: impl Fn(i64) -> bool) -> Vec<&Value> {
+    fn list(&self, url: &url::Url, parent: impl Fn(i64) -> bool) -> String {
         let parameter = |name: &str| {
             url.query_pairs()
                 .find(|(known, _)| known == name)
@@ -113,11 +134,14 @@ impl Store {
         let found = products
             .iter()
             .filter(|(id, product)| is_included(**id) && parent(number(&product["parent_id"])));
-        found
-            .map(|(_, product)| product)
-            .skip(100 * (page - 1))
-            .take(100)
-            .collect()
+        let size: usize = parameter("per_page").map_or(10, |size| size.parse().expect("a number"));
+        let (ids, listed): (Vec<&i64>, Vec<&Value>) =
+            found.skip(size * (page - 1)).take(size).unzip();
+
+        if ids.into_iter().any(|id| self.unlistable == Some(*id)) {
+            return http_response(500, "", "<title>Fatal error</title>");
+        }
+        ok(&json!(listed))
     }
 
     fn batch(&mut self, parent: i64, body: &str) -> String {
@@ -136,6 +160,9 @@ impl Store {
                 results.push(
                     json!({"id": id, "error": {"code": "invalid_id", "message": "Invalid ID."}}),
                 );
+            } else if let Some(price) = update["regular_price"].as_str() {
+                self.set_price(id, price);
+                results.push(self.products[&id].clone());
             } else {
                 self.adjust(id, number(&update["inventory_delta"]));
                 results.push(self.products[&id].clone());
@@ -153,6 +180,9 @@ impl Behaviour for Store {
         if request.body.contains(r#""inventory_delta":0"#) {
             return PROBE.to_owned();
         }
+        if request.body.contains("regular_price") {
+            return PRICE_WRITE.to_owned();
+        }
         let path = request.path.split('?').next().unwrap_or_default();
         path.rsplit('/').next().unwrap_or_default().to_owned()
     }
@@ -166,10 +196,16 @@ impl Behaviour for Store {
             .collect();
         let id = |text: &str| text.parse::<i64>().expect("an id");
         match segments[..] {
-            ["products"] => ok(&json!(self.list(&url, |parent| parent == 0))),
-            ["variations"] if !self.is_old => ok(&json!(self.list(&url, |parent| parent != 0))),
-            ["products", of, "variations"] => {
-                ok(&json!(self.list(&url, |parent| parent == id(of))))
+            ["products"] => self.list(&url, |parent| parent == 0),
+            ["variations"] if !self.is_old => self.list(&url, |parent| parent != 0),
+            ["products", of, "variations"] => self.list(&url, |parent| parent == id(of)),
+            ["settings", "general"] => ok(&json!([
+                {"id": "woocommerce_calc_taxes", "value": "yes"},
+                {"id": "woocommerce_currency", "value": "EUR"},
+            ])),
+            ["settings", "tax"] => {
+                let value = if self.has_gross_prices { "yes" } else { "no" };
+                ok(&json!([{"id": "woocommerce_prices_include_tax", "value": value}]))
             }
             ["products", "batch"] => self.batch(0, &request.body),
             ["products", of, "variations", "batch"] => self.batch(id(of), &request.body),
@@ -205,6 +241,8 @@ impl Behaviour for Store {
 pub struct Warehouse {
     pub odoo: Odoo,
     pub on_hand: BTreeMap<String, i64>,
+    /// Prices in euros, to which it adds 19 %.
+    pub prices: BTreeMap<String, String>,
     /// While it is set, a proxy responds to every request with 502.
     pub is_down: bool,
 }
@@ -227,6 +265,13 @@ impl Behaviour for Warehouse {
     fn execute(&mut self, request: &Request) -> String {
         if self.is_down {
             return http_response(502, "", "<title>Bad gateway</title>");
+        }
+        if request.body.contains("lst_price") {
+            let product = |(sku, price): (&String, &String)| {
+                let price: Value = serde_json::from_str(price).expect("a number");
+                json!({"default_code": sku, "lst_price": price, "currency_id": [126, "EUR"], "taxes_id": [14]})
+            };
+            return ok(&self.prices.iter().map(product).collect());
         }
         if !request.body.contains("qty_available") {
             return self.odoo.execute(request);

@@ -6,7 +6,7 @@ use order_service::db::Db;
 use order_service::workers::collector;
 use serde_json::{Value, json};
 
-use super::fakes::{ERP_STOCK, ORDERS, Store, WRITE};
+use super::fakes::{ERP_STOCK, ORDERS, PROBE, Store, WRITE};
 use super::{Fixture, make_due, syncer};
 use crate::workers::retention::clock_plus;
 use support::relay::{self, make_due as make_messages_due};
@@ -15,7 +15,7 @@ use support::settings::config;
 use support::world::{TENANT, World, on_either_database};
 
 /// Runs a round that waits, after it has read the products, until `meanwhile` is done.
-async fn interrupted_round(fixture: &Fixture<'_>, meanwhile: impl Future<Output = ()>) {
+pub(super) async fn interrupted_round(fixture: &Fixture<'_>, meanwhile: impl Future<Output = ()>) {
     let gate = Arc::new(Barrier::new(2));
     fixture
         .store
@@ -118,6 +118,59 @@ on_either_database! {
         world.database().execute(enabled_at);
         assert_eq!((fixture.round().await, fixture.quantity(1), fixture.store.requests(WRITE)), (None, 10, 1));
         assert!(gauge(&world, "orders_stock_synced_timestamp_seconds") > Some(1_000_000_000));
+    }
+
+    async fn writes_that_never_arrive_do_not_blame_a_plugin(world: World) {
+        let fixture = Fixture::new(&world, 3, 10);
+        fixture.store.script(WRITE, &[Action::Cut; 3]);
+        for _ in 0..3 {
+            assert!(fixture.round().await.is_some_and(|error| error.contains("cannot write")));
+            assert_eq!(fixture.issues(), [] as [Value; 0]);
+        }
+
+        fixture.store.script(PROBE, &[Action::Cut]);
+        fixture.round().await;
+        let operator = world.caller(TENANT, "operator", &["operations:read", "orders:read"]);
+        let listed = operator.get("/v1/stuck").await.expect(200).text();
+        assert!(listed.contains("ABC (the write failed") && !listed.contains("plugin"), "{listed}");
+        assert_eq!((fixture.round().await, fixture.quantity(1), fixture.issues()), (None, 10, vec![]));
+    }
+
+    async fn a_preview_counts_the_orders_that_are_not_imported_yet(world: World) {
+        let fixture = Fixture::new(&world, 10, 10);
+        fixture.store.with(|store| {
+            store.sell();
+            store.sell();
+            store.cancel();
+            store.set(1, 3);
+        });
+        let preview = || String::from_utf8_lossy(&fixture.cli(&["preview"]).stdout).into_owned();
+        assert_eq!((preview().as_str(), world.count("inbox_events")), ("ABC\t3 -> 9\n", 0));
+        assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 9));
+        assert_eq!(preview(), "");
+    }
+
+    async fn a_product_that_cannot_be_listed_or_read_stops_no_other(world: World) {
+        let fixture = Fixture::new(&world, 0, 5);
+        for id in 2..=205 {
+            fixture.store.with(|store| store.add(id, &format!("S{id}"), 0));
+            fixture.erp.with(|erp| erp.on_hand.insert(format!("S{id}"), 5));
+        }
+        fixture.store.with(|store| {
+            store.unlistable = Some(137);
+            store.add_with(7, "S7", &json!({"stock_quantity": "plenty"}));
+        });
+        assert_eq!(fixture.round().await, None);
+        let wrong: Vec<i64> = (1..=205).filter(|id| *id != 7 && fixture.quantity(*id) != 5).collect();
+        assert_eq!(wrong, [137]);
+        let list = "S7 (unreadable in the shop), the product after #136 (unreadable in the shop)";
+        assert_eq!(world.count(&format!("issues WHERE code = 'stock_unknown' AND params LIKE '%{list}%'")), 1);
+
+        // A shop that is down is not searched for a bad product.
+        let before = fixture.store.requests("products");
+        fixture.store.script("products", &[Action::Page(503); 2]);
+        assert!(fixture.round().await.is_some_and(|error| error.contains("cannot read the shop's products")));
+        assert_eq!(fixture.store.requests("products"), before + 2);
     }
 
     async fn what_the_shop_does_during_a_round_errs_low(world: World) {

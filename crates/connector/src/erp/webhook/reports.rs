@@ -17,7 +17,7 @@ use crate::{Failure, Receipt};
 pub const SALE_NOT_FOUND: &str = "sale_not_found";
 
 /// The `webhook-id` of a check, which belongs to no message.
-const CHECK_ID: &str = "msg_check";
+pub(super) const CHECK_ID: &str = "msg_check";
 
 /// The size limit of a report, in bytes.
 pub(super) const MAX_REPORT: usize = 1024 * 1024;
@@ -114,7 +114,7 @@ pub(super) fn says_sale_not_found(response: &Response) -> bool {
     body.is_ok_and(|body| body.text("code") == Some(SALE_NOT_FOUND))
 }
 
-fn report_in(response: &Response, reference: &str) -> Report {
+pub(super) fn report_in(response: &Response, reference: &str) -> Report {
     if response.status == 404 {
         return if says_sale_not_found(response) {
             Report::NoSale

@@ -70,6 +70,7 @@ fn document((place, reported): (usize, &ReportedDocument)) -> SaleDocument {
         total: reported.total,
         taxes: taxes.map(|taxes| taxes.iter().map(|tax| (tax.rate, tax.amount)).collect()),
         details: DocumentDetails::default(),
+        mail: None,
     }
 }
 

@@ -10,6 +10,7 @@ use support::scripted::Behaviour;
 
 /// What the shop has.
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent quirks")]
 pub struct Woocommerce {
     /// Its order.
     pub order: Value,
@@ -21,6 +22,10 @@ pub struct Woocommerce {
     pub only_reads: bool,
     /// Whether it puts its fulfillments into an object, as the first versions with them do.
     pub wraps: bool,
+    /// Whether its host removes the `Authorization` header.
+    pub needs_key_in_url: bool,
+    /// Whether the key has only the permission Read.
+    pub has_read_key: bool,
     made: u32,
 }
 
@@ -58,6 +63,21 @@ impl Behaviour for Woocommerce {
                 "<title>405 Not Allowed</title>",
             );
         }
+
+        let has_key_in_url = request.path.ends_with("consumer_key=ck&consumer_secret=cs");
+        if self.needs_key_in_url && !has_key_in_url {
+            return http_response(401, "", r#"{"code":"woocommerce_rest_cannot_view"}"#);
+        }
+        if !self.needs_key_in_url {
+            assert_eq!(request.header("authorization"), "Basic Y2s6Y3M=");
+            assert!(!request.path.contains("consumer_"), "{}", request.path);
+        }
+
+        if self.has_read_key && request.method == "POST" {
+            let denied = r#"{"code":"woocommerce_rest_authentication_error"}"#;
+            return http_response(401, "", denied);
+        }
+
         let (parts, mut body) = (
             parts(request),
             serde_json::from_str::<Value>(&request.body).unwrap_or_default(),
@@ -68,10 +88,7 @@ impl Behaviour for Woocommerce {
             (false, true) => return Self::rejection(""),
             (false, false) => {}
         }
-        assert_eq!(
-            (parts[0].parse().ok(), request.header("authorization")),
-            (self.order["id"].as_u64(), "Basic Y2s6Y3M=")
-        );
+        assert_eq!(parts[0].parse().ok(), self.order["id"].as_u64());
         let Some(name) = parts.get(1) else {
             if method(request) == "PUT" && !self.only_reads {
                 self.order["status"] = body["status"].take();

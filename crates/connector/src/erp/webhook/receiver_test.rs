@@ -1,0 +1,172 @@
+//! `erp test`: tries the rules of `docs/guides/webhooks.md` on a tenant's receiver.
+//!
+//! The test plays the service. It builds its messages as the outbox does, and sends them through the
+//! gateway of the connection, so a response means here what it means in production. It needs no
+//! database, and the service never learns of its orders.
+
+use std::fmt;
+
+use model::time::Timestamp;
+
+use super::KIND;
+use crate::{Access, Failure, Settings};
+
+mod expected;
+mod rules;
+mod session;
+mod template;
+mod test_order;
+
+pub use rules::{RULES, Rule};
+pub use template::OrderTemplate;
+pub use test_order::CHANNEL;
+
+use rules::{CONTROL, REPORT};
+use session::{Interrupt, Session};
+
+/// The page that explains the rules, from the root of the repository.
+const GUIDE: &str = "docs/guides/webhooks.md";
+
+/// One run of the test against one receiver.
+pub struct ReceiverTest {
+    session: Session,
+    has_failed_control: bool,
+}
+
+/// The result of one rule. `Display` gives the text for the integrator.
+pub struct Finding {
+    /// The rule that was tried.
+    pub rule: &'static Rule,
+    /// Whether the receiver keeps the rule.
+    pub verdict: Verdict,
+    /// The rule's requests, oldest first.
+    exchanges: Vec<Exchange>,
+}
+
+/// Whether a receiver keeps a rule.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// The test has tried to break the rule, and could not.
+    Passed,
+    /// The receiver has broken the rule. The text says how.
+    Failed(String),
+    /// Nothing is proved. The text says what the test would need.
+    NotTested(String),
+}
+
+/// A request and its response. It has no header, because a header can hold a credential.
+struct Exchange {
+    /// The request's part in the rule, such as "the same message again".
+    step: &'static str,
+    /// The method and the path.
+    target: String,
+    /// The request's body, which is empty for a lookup.
+    body: String,
+    /// The status and the body of the response, or why there was none.
+    response: String,
+}
+
+impl ReceiverTest {
+    /// Prepares a run, without contacting the receiver. `run_id` must be random, because it keeps the
+    /// orders of this run apart from those of earlier ones.
+    ///
+    /// # Errors
+    /// [`Failure::Misconfigured`] if the connection is no webhook, or cannot be opened.
+    pub fn open(
+        settings: Settings<'_>,
+        access: &Access,
+        template: OrderTemplate,
+        run_id: u64,
+        now: Timestamp,
+    ) -> Result<ReceiverTest, Failure> {
+        if settings.kind != KIND {
+            return Err(Failure::Misconfigured(format!(
+                "only a connection of the kind '{KIND}' has a receiver to test, and this one is of the kind '{}'",
+                settings.kind
+            )));
+        }
+
+        Ok(ReceiverTest {
+            session: Session::open(settings, access, template, run_id, now)?,
+            has_failed_control: false,
+        })
+    }
+
+    /// The rules with these ids, or all rules if there is no id. The first rule is always among
+    /// them, because the others prove nothing about a receiver that accepts no order.
+    pub fn rules(only: &[String]) -> impl Iterator<Item = &'static Rule> {
+        RULES.iter().filter(move |rule| {
+            only.is_empty() || rule.id == CONTROL || only.iter().any(|id| id == rule.id)
+        })
+    }
+
+    /// Tries one rule, with new orders. Pass the rules in the sequence of [`ReceiverTest::rules`].
+    ///
+    /// # Errors
+    /// The receiver cannot be reached, which says nothing about the rule.
+    pub async fn check(&mut self, rule: &'static Rule) -> Result<Finding, Failure> {
+        let result = if self.has_failed_control {
+            Err(Interrupt::NotTested(format!(
+                "The rule '{CONTROL}' has failed."
+            )))
+        } else {
+            (rule.test)(&mut self.session).await
+        };
+
+        let (exchanges, unseen) = self.session.finish_rule();
+        let verdict = match result {
+            Ok(()) => unseen.map_or(Verdict::Passed, Verdict::NotTested),
+            Err(Interrupt::Failed(how)) => Verdict::Failed(how),
+            Err(Interrupt::NotTested(why)) => Verdict::NotTested(why),
+            Err(Interrupt::Unreachable(failure)) => return Err(failure),
+        };
+
+        // One defect must not be reported again under every later rule.
+        let has_failed = matches!(verdict, Verdict::Failed(_));
+        if has_failed && rule.id == CONTROL {
+            self.has_failed_control = true;
+        }
+        if has_failed && rule.id == REPORT {
+            self.session.distrust_reports();
+        }
+
+        Ok(Finding {
+            rule,
+            verdict,
+            exchanges,
+        })
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const INDENT: &str = "            ";
+
+        let word = match self.verdict {
+            Verdict::Passed => "passed",
+            Verdict::Failed(_) => "FAILED",
+            Verdict::NotTested(_) => "not tested",
+        };
+        writeln!(f, "{word:<11} {:<20} {}", self.rule.id, self.rule.title)?;
+
+        let how = match &self.verdict {
+            Verdict::Passed => return Ok(()),
+            Verdict::NotTested(why) => return writeln!(f, "{INDENT}{why}"),
+            Verdict::Failed(how) => how,
+        };
+        writeln!(f, "{INDENT}{how}")?;
+        writeln!(f, "{INDENT}Guide: {GUIDE}#{}", self.rule.section)?;
+
+        let mut previous_body = "";
+        for exchange in &self.exchanges {
+            writeln!(f, "{INDENT}> {} ({})", exchange.target, exchange.step)?;
+            if !exchange.body.is_empty() && exchange.body != previous_body {
+                writeln!(f, "{INDENT}  {}", exchange.body)?;
+                previous_body = &exchange.body;
+            }
+            writeln!(f, "{INDENT}< {}", exchange.response)?;
+        }
+
+        Ok(())
+    }
+}

@@ -1,0 +1,538 @@
+//! The rules that a receiver must keep, and the test of each. Every test uses orders of its own.
+
+use futures_util::future::LocalBoxFuture;
+use hyper::header::CACHE_CONTROL;
+
+use super::expected::Section;
+use super::session::{Interrupt, Session, Signing, failed, not_tested};
+use super::test_order::TestOrder;
+use crate::erp::webhook::SALE_NOT_FOUND;
+use crate::erp::webhook::options::UnknownOutcome;
+use crate::erp::webhook::reports::says_sale_not_found;
+use crate::erp::{MessageType, Outgoing};
+
+/// The id of the first rule, which all others rely on.
+pub(super) const CONTROL: &str = "new-order";
+
+/// The id of the rule that the later ones rely on to see their effects.
+pub(super) const REPORT: &str = "report";
+
+/// A race can be missed, so it is tried this often.
+const ROUNDS: usize = 3;
+
+const AGAIN: &str = "the same message again";
+const AFTER_RESTORE: &str = "the same event under new ids, as after a restore";
+
+type RuleResult = Result<(), Interrupt>;
+
+/// Something that a receiver must do.
+pub struct Rule {
+    /// Its name, as `--only` takes it.
+    pub id: &'static str,
+    /// What it demands.
+    pub title: &'static str,
+    /// The anchor of the guide's section that explains it.
+    pub section: &'static str,
+    pub(super) test: for<'a> fn(&'a mut Session) -> LocalBoxFuture<'a, RuleResult>,
+}
+
+/// All rules, in the sequence in which they are tried.
+pub static RULES: &[Rule] = &[
+    Rule {
+        id: CONTROL,
+        title: "Each new order becomes a sale",
+        section: "step-1-receive-orders",
+        test: |session| Box::pin(new_order(session)),
+    },
+    Rule {
+        id: "wrong-signature",
+        title: "A wrong signature gets 401",
+        section: "receiver-rules",
+        test: |session| Box::pin(unauthorized(session, Signing::Wrong)),
+    },
+    Rule {
+        id: "old-signature",
+        title: "A signature that is ten minutes old gets 401",
+        section: "receiver-rules",
+        test: |session| Box::pin(unauthorized(session, Signing::Old)),
+    },
+    Rule {
+        id: "two-signatures",
+        title: "One right signature of two is enough",
+        section: "rotate-a-secret",
+        test: |session| Box::pin(two_signatures(session)),
+    },
+    Rule {
+        id: "unknown-fields",
+        title: "A field of a later version is ignored",
+        section: "receiver-rules",
+        test: |session| Box::pin(unknown_fields(session)),
+    },
+    Rule {
+        id: "lookup",
+        title: "A lookup finds a sale only if it exists, and may not be cached",
+        section: "unknown-outcomes",
+        test: |session| Box::pin(lookup(session)),
+    },
+    Rule {
+        id: "missing-sale",
+        title: "A missing sale has the code sale_not_found",
+        section: "step-3-report-the-sale",
+        test: |session| Box::pin(missing_sale(session)),
+    },
+    Rule {
+        id: REPORT,
+        title: "The report of a new sale is valid, and agrees with its order",
+        section: "step-3-report-the-sale",
+        test: |session| Box::pin(report(session)),
+    },
+    Rule {
+        id: "repeated-order",
+        title: "A repeated order is one sale, also under new ids",
+        section: "receiver-rules",
+        test: |session| Box::pin(repeated_order(session)),
+    },
+    Rule {
+        id: "concurrent-orders",
+        title: "Copies of an order that arrive at once are one sale",
+        section: "receiver-rules",
+        test: |session| Box::pin(concurrent_orders(session)),
+    },
+    Rule {
+        id: "repeated-payment",
+        title: "Each payment is booked once, also under new ids",
+        section: "step-1-receive-orders",
+        test: |session| Box::pin(repeated_payment(session)),
+    },
+    Rule {
+        id: "concurrent-payments",
+        title: "Copies of a payment that arrive at once are booked once",
+        section: "receiver-rules",
+        test: |session| Box::pin(concurrent_payments(session)),
+    },
+    Rule {
+        id: "hold-until-paid",
+        title: "An order that waits for its payment is held until then",
+        section: "step-1-receive-orders",
+        test: |session| Box::pin(hold_until_paid(session)),
+    },
+    Rule {
+        id: "repeated-refund",
+        title: "A refund is booked once, and its piece does not ship",
+        section: "refundcreated",
+        test: |session| Box::pin(repeated_refund(session)),
+    },
+    Rule {
+        id: "cancellation",
+        title: "A cancellation cancels the sale, and can be repeated",
+        section: "ordercancelled",
+        test: |session| Box::pin(cancellation(session)),
+    },
+    Rule {
+        id: "nothing-to-cancel",
+        title: "The cancellation of an unknown order is accepted",
+        section: "ordercancelled",
+        test: |session| Box::pin(nothing_to_cancel(session)),
+    },
+    Rule {
+        id: "amendment",
+        title: "An amendment changes the sale, and can be repeated",
+        section: "step-2-follow-changes",
+        test: |session| Box::pin(amendment(session)),
+    },
+    Rule {
+        id: "hold",
+        title: "A hold stops the goods, and its release lets them go",
+        section: "step-2-follow-changes",
+        test: |session| Box::pin(hold(session)),
+    },
+    Rule {
+        id: "reopening",
+        title: "A reopened order is an active sale again",
+        section: "orderreopened",
+        test: |session| Box::pin(reopening(session)),
+    },
+    Rule {
+        id: "withdrawn-refund",
+        title: "A withdrawn refund is undone, and stays undone",
+        section: "step-2-follow-changes",
+        test: |session| Box::pin(withdrawn_refund(session)),
+    },
+    Rule {
+        id: "reversed-payment",
+        title: "A chargeback is booked once, and stops the goods",
+        section: "paymentreversed",
+        test: |session| Box::pin(reversed_payment(session)),
+    },
+    Rule {
+        id: "late-copy",
+        title: "A late copy of an older message changes nothing",
+        section: "step-2-follow-changes",
+        test: |session| Box::pin(late_copy(session)),
+    },
+];
+
+async fn new_order(session: &mut Session) -> RuleResult {
+    let first = session.new_order().export()?;
+    let first = session.deliver("a new order", &first).await?;
+    let second = session.new_order().export()?;
+    let second = session.deliver("another order", &second).await?;
+
+    let have_one_number =
+        first.erp_reference.is_some() && first.erp_reference == second.erp_reference;
+    if first.before || second.before || have_one_number {
+        return failed("A new order was taken for one that the receiver already has.");
+    }
+
+    Ok(())
+}
+
+async fn unauthorized(session: &mut Session, signing: Signing) -> RuleResult {
+    let mut order = session.new_order();
+    let export = order.export()?;
+
+    let step = "an order with such a signature";
+    let status = session.status_of(step, &export, signing).await?;
+    if status != 401 {
+        return failed(format!("The order has got {status}, and not 401."));
+    }
+    if !session.looks_up() {
+        return Ok(());
+    }
+
+    let step = "a lookup with the right signature";
+    if session.look_up(step, &order, Signing::Right).await?.status == 200 {
+        return failed("The order has got 401, but a lookup finds it.");
+    }
+
+    let step = "a lookup with such a signature";
+    let status = session.look_up(step, &order, signing).await?.status;
+    if status != 401 {
+        return failed(format!("The lookup has got {status}, and not 401."));
+    }
+
+    Ok(())
+}
+
+async fn two_signatures(session: &mut Session) -> RuleResult {
+    for (step, signing) in [
+        ("the right signature first", Signing::RightThenWrong),
+        ("the right signature last", Signing::WrongThenRight),
+    ] {
+        let export = session.new_order().export()?;
+        session.deliver_signed(step, &export, signing).await?;
+    }
+
+    Ok(())
+}
+
+async fn unknown_fields(session: &mut Session) -> RuleResult {
+    let mut export = session.new_order().export()?;
+
+    // The field is added to the message, to its order and to its desired state.
+    for first_field in [r#"{"type":"#, r#"{"sequence":"#] {
+        let with_field = first_field.replace('{', r#"{"addedLater":true,"#);
+        export.payload = export.payload.replacen(first_field, &with_field, 1);
+    }
+    let with_field = r#""order":{"addedLater":true,"#;
+    export.payload = export.payload.replacen(r#""order":{"#, with_field, 1);
+
+    session.deliver("an order with new fields", &export).await?;
+    Ok(())
+}
+
+async fn lookup(session: &mut Session) -> RuleResult {
+    if !session.looks_up() {
+        return not_tested(
+            "The connection has neither --reports-sales nor --unknown-outcome lookup.",
+        );
+    }
+
+    let mut order = session.new_order();
+    let before = session.look_up("before the order", &order, Signing::Right);
+    let before = before.await?;
+    if before.status != 404 || before.is_html() {
+        return failed("The lookup of an unknown order must get a 404 that is no HTML page.");
+    }
+
+    session.deliver("the order", &order.export()?).await?;
+    let after = session.look_up("after the order", &order, Signing::Right);
+    let after = after.await?;
+    if after.status != 200 || after.is_html() {
+        return failed("The lookup of a sale must get a 200 that is no HTML page.");
+    }
+
+    for response in [before, after] {
+        let mut values = response.headers.get_all(CACHE_CONTROL).iter();
+        if !values.any(|value| value.to_str().is_ok_and(|text| text.contains("no-store"))) {
+            return failed(format!(
+                "The lookup's {} lacks the header `Cache-Control: no-store`.",
+                response.status
+            ));
+        }
+    }
+
+    Ok(())
+}
+
+async fn missing_sale(session: &mut Session) -> RuleResult {
+    require_reports(session)?;
+
+    let order = session.new_order();
+    let response = session.look_up("an unknown order", &order, Signing::Right);
+    let response = response.await?;
+    if response.status != 404 || !says_sale_not_found(&response) {
+        return failed(format!(
+            r#"Only a 404 with {{"code": "{SALE_NOT_FOUND}"}} tells the service that a sale is missing."#
+        ));
+    }
+
+    Ok(())
+}
+
+async fn report(session: &mut Session) -> RuleResult {
+    require_reports(session)?;
+
+    let (order, _) = exported_order(session).await?;
+    session.verify(&order, Section::Status).await
+}
+
+async fn repeated_order(session: &mut Session) -> RuleResult {
+    let mut order = session.new_order();
+    let export = order.export()?;
+    let restored = order.after_restore(&export);
+
+    let receipts = [
+        session.deliver("the order", &export).await?,
+        session.deliver(AGAIN, &export).await?,
+        session.deliver(AFTER_RESTORE, &restored).await?,
+    ];
+    session.expect_one_sale(&receipts)?;
+
+    session.compare(&order).await?;
+    Ok(())
+}
+
+async fn concurrent_orders(session: &mut Session) -> RuleResult {
+    require_resending(session)?;
+
+    for _ in 0..ROUNDS {
+        session.forget_exchanges();
+
+        let mut order = session.new_order();
+        let receipts = session.deliver_at_once(&order.export()?).await?;
+        session.expect_one_sale(&receipts)?;
+        session.compare(&order).await?;
+    }
+
+    Ok(())
+}
+
+async fn repeated_payment(session: &mut Session) -> RuleResult {
+    let (mut order, _) = exported_order(session).await?;
+
+    // Only half is paid at first, because an ERP may ignore a duplicate that overpays the sale.
+    let [half, rest] = order.halves();
+    let payment = order.pay(half)?;
+    deliver_repeatedly(session, "half of the total", &mut order, &payment).await?;
+    session.verify(&order, Section::Money).await?;
+
+    session.deliver("the other half", &order.pay(rest)?).await?;
+    session.verify(&order, Section::Money).await
+}
+
+async fn concurrent_payments(session: &mut Session) -> RuleResult {
+    require_resending(session)?;
+
+    let (mut order, _) = exported_order(session).await?;
+    for amount in order.halves() {
+        session.deliver_at_once(&order.pay(amount)?).await?;
+        session.verify(&order, Section::Money).await?;
+    }
+
+    Ok(())
+}
+
+async fn hold_until_paid(session: &mut Session) -> RuleResult {
+    let mut order = session.new_order_that_waits();
+    session.deliver("the order", &order.export()?).await?;
+    session.verify(&order, Section::Hold).await?;
+
+    session
+        .deliver("its payment", &order.pay_in_full()?)
+        .await?;
+    session.verify(&order, Section::Hold).await
+}
+
+async fn repeated_refund(session: &mut Session) -> RuleResult {
+    let (mut order, _) = paid_order(session).await?;
+
+    let refund = order.refund()?;
+    deliver_repeatedly(session, "a refund of one piece", &mut order, &refund).await?;
+    session.verify(&order, Section::Money).await?;
+    session.verify(&order, Section::Goods).await
+}
+
+async fn cancellation(session: &mut Session) -> RuleResult {
+    let (mut order, _) = exported_order(session).await?;
+
+    deliver_twice(session, "its cancellation", &order.cancel()?).await?;
+    session.verify(&order, Section::Status).await
+}
+
+async fn nothing_to_cancel(session: &mut Session) -> RuleResult {
+    let cancellation = session.new_order().cancel()?;
+    session.deliver("the cancellation", &cancellation).await?;
+    Ok(())
+}
+
+async fn amendment(session: &mut Session) -> RuleResult {
+    require_type(session, MessageType::OrderAmended)?;
+    let (mut order, _) = exported_order(session).await?;
+
+    deliver_twice(session, "one piece less", &order.amend()?).await?;
+    session.verify(&order, Section::Goods).await
+}
+
+async fn hold(session: &mut Session) -> RuleResult {
+    require_type(session, MessageType::OrderHeld)?;
+    let (mut order, _) = exported_order(session).await?;
+
+    deliver_twice(session, "the hold", &order.hold()?).await?;
+    session.verify(&order, Section::Hold).await?;
+
+    deliver_twice(session, "the release", &order.release()?).await?;
+    session.verify(&order, Section::Hold).await
+}
+
+async fn reopening(session: &mut Session) -> RuleResult {
+    require_type(session, MessageType::OrderReopened)?;
+    let (mut order, _) = exported_order(session).await?;
+    session
+        .deliver("its cancellation", &order.cancel()?)
+        .await?;
+
+    deliver_twice(session, "the reopening", &order.reopen()?).await?;
+    session.verify(&order, Section::Status).await
+}
+
+async fn withdrawn_refund(session: &mut Session) -> RuleResult {
+    require_type(session, MessageType::RefundWithdrawn)?;
+    let (mut order, _) = paid_order(session).await?;
+    let refund = order.refund()?;
+    session.deliver("a refund of one piece", &refund).await?;
+
+    deliver_twice(session, "its withdrawal", &order.withdraw_refund()?).await?;
+    session.verify(&order, Section::Money).await?;
+
+    let copy = order.late_copy(&refund);
+    session.deliver("a late copy of the refund", &copy).await?;
+    session.verify(&order, Section::Goods).await
+}
+
+async fn reversed_payment(session: &mut Session) -> RuleResult {
+    require_type(session, MessageType::PaymentReversed)?;
+    let (mut order, payment) = paid_order(session).await?;
+
+    let reversal = order.reverse(&payment)?;
+    deliver_repeatedly(session, "the chargeback", &mut order, &reversal).await?;
+    session.verify(&order, Section::Money).await?;
+    session.verify(&order, Section::Hold).await
+}
+
+/// After each change that the receiver accepts, the export arrives once more.
+async fn late_copy(session: &mut Session) -> RuleResult {
+    const LATE: &str = "a late copy of the order";
+    let (mut order, export) = exported_order(session).await?;
+
+    if session.options().accepts(MessageType::OrderAmended) {
+        session.deliver("one piece less", &order.amend()?).await?;
+        session.deliver(LATE, &order.late_copy(&export)).await?;
+        session.verify(&order, Section::Goods).await?;
+    }
+
+    if session.options().accepts(MessageType::OrderHeld) {
+        session.deliver("the hold", &order.hold()?).await?;
+        session.deliver(LATE, &order.late_copy(&export)).await?;
+        session.verify(&order, Section::Hold).await?;
+    }
+
+    session
+        .deliver("the cancellation", &order.cancel()?)
+        .await?;
+    session.deliver(LATE, &order.late_copy(&export)).await?;
+    session.verify(&order, Section::Status).await
+}
+
+/// A new order that the receiver has, and its export.
+async fn exported_order(session: &mut Session) -> Result<(TestOrder, Outgoing), Interrupt> {
+    let mut order = session.new_order();
+    let export = order.export()?;
+    session.deliver("the order", &export).await?;
+
+    Ok((order, export))
+}
+
+/// A new order that the receiver has with its money, and the message of its payment.
+async fn paid_order(session: &mut Session) -> Result<(TestOrder, Outgoing), Interrupt> {
+    let (mut order, _) = exported_order(session).await?;
+    let payment = order.pay_in_full()?;
+    session.deliver("its payment", &payment).await?;
+
+    Ok((order, payment))
+}
+
+/// Sends a message as the service does after a lost response.
+async fn deliver_twice(
+    session: &mut Session,
+    step: &'static str,
+    message: &Outgoing,
+) -> RuleResult {
+    session.deliver(step, message).await?;
+    session.deliver(AGAIN, message).await?;
+    Ok(())
+}
+
+/// Sends the order's latest message twice, and then as the service does after a restore.
+async fn deliver_repeatedly(
+    session: &mut Session,
+    step: &'static str,
+    order: &mut TestOrder,
+    message: &Outgoing,
+) -> RuleResult {
+    deliver_twice(session, step, message).await?;
+
+    let restored = order.after_restore(message);
+    session.deliver(AFTER_RESTORE, &restored).await?;
+    Ok(())
+}
+
+fn require_reports(session: &Session) -> RuleResult {
+    if session.options().reports_sales {
+        return Ok(());
+    }
+
+    not_tested("The connection has no --reports-sales.")
+}
+
+/// With any other `--unknown-outcome`, the service sends no copy while the first may still run.
+fn require_resending(session: &Session) -> RuleResult {
+    if session.options().unknown_outcome == UnknownOutcome::Resend {
+        return Ok(());
+    }
+
+    not_tested(
+        "The connection has no --unknown-outcome resend, so the service sends no such copies.",
+    )
+}
+
+fn require_type(session: &Session, message_type: MessageType) -> RuleResult {
+    if session.options().accepts(message_type) {
+        return Ok(());
+    }
+
+    not_tested(format!(
+        "The connection's --accepts does not name {}.",
+        message_type.as_str()
+    ))
+}

@@ -1,0 +1,5 @@
+DO $$ BEGIN
+    ALTER TABLE recipients DROP COLUMN allow_private;
+    ALTER TABLE shops DROP COLUMN allow_private;
+    ALTER TABLE connections DROP COLUMN allow_private;
+END $$;

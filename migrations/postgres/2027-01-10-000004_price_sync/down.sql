@@ -1,0 +1,6 @@
+DO $$ BEGIN
+
+ALTER TABLE stock_syncs DROP COLUMN price_limit;
+ALTER TABLE stock_syncs DROP COLUMN prices_enabled;
+
+END $$;

@@ -1,0 +1,155 @@
+//! `order-service erp change`: changes some options of a connection, and keeps the others.
+//!
+//! The command edits the list of options that `erp show` prints, and hands the result to the parser
+//! of `erp set`. So it accepts exactly what `erp set` accepts, whichever options a connector has.
+
+use clap::parser::ValueSource;
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, Error, FromArgMatches};
+
+use super::given::GivenOption;
+use super::options::{all_options, help_heading};
+use crate::cli::CliError;
+
+const REMOVE: &str = "remove";
+
+/// What an operator wants to change.
+pub(super) struct Changes {
+    /// Each is `NAME` or `NAME=KEY`.
+    removed: Vec<String>,
+    /// Each with its declaration.
+    added: Vec<(GivenOption, Arg)>,
+}
+
+impl Args for Changes {
+    fn augment_args(command: Command) -> Command {
+        let remove = Arg::new(REMOVE)
+            .long(REMOVE)
+            .value_name("NAME[=KEY]")
+            .action(ArgAction::Append)
+            .help(
+                "Remove an option, such as time-zone, or one value of a repeated option, such as \
+                 tax=19; may be repeated",
+            );
+
+        let options = all_options()
+            .into_iter()
+            .map(|(option, kinds)| on_its_own(&option).help_heading(help_heading(&kinds)));
+        command.arg(remove).args(options)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+/// An option of `erp set` that is not required, needs no other option, and has no default.
+fn on_its_own(option: &Arg) -> Arg {
+    let alone = Arg::new(option.get_id().clone())
+        .long(option.get_long().unwrap_or_default().to_owned())
+        .help(option.get_help().cloned().unwrap_or_default())
+        .action(option.get_action().clone());
+    if !option.get_action().takes_values() {
+        return alone;
+    }
+
+    alone
+        .value_names(option.get_value_names().unwrap_or_default().to_vec())
+        .value_delimiter(option.get_value_delimiter())
+        .value_parser(option.get_value_parser().clone())
+}
+
+impl FromArgMatches for Changes {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Changes, Error> {
+        let mut added = Vec::new();
+
+        for (option, _) in all_options() {
+            let id = option.get_id().as_str();
+            if matches.value_source(id) != Some(ValueSource::CommandLine) {
+                continue;
+            }
+
+            let takes_values = option.get_action().takes_values();
+            for value in matches.get_raw(id).into_iter().flatten() {
+                let given = GivenOption {
+                    name: option.get_long().unwrap_or_default().to_owned(),
+                    value: takes_values.then(|| value.to_string_lossy().into_owned()),
+                };
+                added.push((given, option.clone()));
+            }
+        }
+
+        let removed = matches.get_many::<String>(REMOVE).into_iter().flatten();
+        Ok(Changes {
+            removed: removed.cloned().collect(),
+            added,
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
+        *self = Changes::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl Changes {
+    /// The options that result from these changes. Removals come first, so `--remove warehouse
+    /// --warehouse 2` leaves only that warehouse.
+    pub(super) fn apply(&self, current: &[GivenOption]) -> Result<Vec<GivenOption>, CliError> {
+        if self.removed.is_empty() && self.added.is_empty() {
+            return Err("name an option to change, or one to --remove; see --help".into());
+        }
+
+        let mut options = current.to_vec();
+        for removed in &self.removed {
+            if !current.iter().any(|option| is_named_by(option, removed)) {
+                return Err(format!(
+                    "the connection has no {removed} to remove; 'erp show' lists its options"
+                )
+                .into());
+            }
+            options.retain(|option| !is_named_by(option, removed));
+        }
+
+        for (added, declared) in &self.added {
+            options.retain(|option| !replaces(added, option, declared));
+        }
+        options.extend(self.added.iter().map(|(added, _)| added.clone()));
+        Ok(options)
+    }
+}
+
+/// Whether `--remove` means this option. `tax`, `tax=19` and `tax=19=14` all mean `--tax 19=14`.
+fn is_named_by(option: &GivenOption, removed: &str) -> bool {
+    let Some((name, part)) = removed.split_once('=') else {
+        return option.name == removed;
+    };
+
+    option.name == name && (key(option) == Some(part) || option.value.as_deref() == Some(part))
+}
+
+/// Whether a new option takes the place of an old one.
+///
+/// `--tax 19=15` replaces `--tax 19=14`, and leaves `--tax 7=13` alone. `--warehouse 2` leaves
+/// `--warehouse 1` alone. An option that cannot be repeated replaces its old value.
+fn replaces(new: &GivenOption, old: &GivenOption, declared: &Arg) -> bool {
+    if new.name != old.name {
+        return false;
+    }
+    if !matches!(declared.get_action(), ArgAction::Append) {
+        return true;
+    }
+
+    let value_names = declared.get_value_names().unwrap_or_default();
+    let has_keys = value_names.iter().any(|name| name.as_str().contains('='));
+    if has_keys {
+        return key(new) == key(old);
+    }
+
+    new.value == old.value
+}
+
+/// The `19` of `--tax 19=14`. A general `--shipping-sku SHIPPING` has none.
+fn key(option: &GivenOption) -> Option<&str> {
+    let (key, _) = option.value.as_deref()?.split_once('=')?;
+    Some(key)
+}

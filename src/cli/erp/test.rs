@@ -1,0 +1,109 @@
+//! `order-service erp test`: tries the rules of the webhook guide on a tenant's receiver.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::Args;
+use clap::builder::PossibleValuesParser;
+use order_service::app;
+use order_service::config::Config;
+use order_service::connectors::webhook::receiver_test::{
+    CHANNEL, OrderTemplate, RULES, ReceiverTest, Verdict,
+};
+use order_service::id::TenantId;
+use order_service::store::connection::{self, Destination};
+use url::Url;
+
+use crate::cli::{CliError, hint, open_existing, printable, report};
+
+/// The exit code if the test could not be run to its end. A failed rule is 1.
+const NO_VERDICT: u8 = 2;
+
+#[derive(Args)]
+pub(crate) struct Test {
+    /// The tenant.
+    #[arg(long)]
+    tenant: TenantId,
+    /// A body of POST /v1/orders with products, tax rates and a currency that the ERP knows. Every
+    /// test order is a copy of it. The default is three of the product MUG, in EUR with 19 % tax.
+    #[arg(long, value_name = "FILE")]
+    order: Option<PathBuf>,
+    /// Try only the first rule and these, separated by commas.
+    #[arg(long, value_name = "RULES", value_delimiter = ',', value_parser = rule_ids())]
+    only: Vec<String>,
+    /// Confirm that the ERP is a staging system, in which the test may leave orders and money.
+    #[arg(long)]
+    yes: bool,
+}
+
+fn rule_ids() -> PossibleValuesParser {
+    PossibleValuesParser::new(RULES.iter().map(|rule| rule.id))
+}
+
+/// Exits with 0 if no rule has failed, 1 if one has, and 2 if the test could not be run to its end.
+pub(super) fn run(config: &Config, args: &Test) -> ExitCode {
+    match test(config, args) {
+        Ok(code) => code,
+        Err(error) => {
+            hint(printable(&format!("order-service: {error}")));
+            ExitCode::from(NO_VERDICT)
+        }
+    }
+}
+
+fn test(config: &Config, args: &Test) -> Result<ExitCode, CliError> {
+    let tenant = &args.tenant;
+    let mut db = open_existing(config)?;
+    let Some(erp) = connection::find(&mut db, tenant, Destination::Erp)? else {
+        return Err(
+            format!("tenant '{tenant}' has no ERP; 'erp set' creates the connection").into(),
+        );
+    };
+    let mut test = app::receiver_test(config, &erp, template(args)?, db.now()?)?;
+
+    // The rest of the URL may hold a credential.
+    let url = Url::parse(erp.url.as_deref().unwrap_or_default())?;
+    report(format!(
+        "This test creates about 20 orders in the ERP at {}, with payments and refunds, and removes \
+         none of them. Their references begin with '{CHANNEL}/'.\n",
+        url.origin().ascii_serialization()
+    ));
+    if !args.yes {
+        return Err("nothing was sent; if that ERP is a staging system, add --yes".into());
+    }
+
+    let system = actix_web::rt::System::new();
+    let (mut passed, mut failed, mut not_tested) = (0, 0, 0);
+    for rule in ReceiverTest::rules(&args.only) {
+        let finding = system.block_on(test.check(rule))?;
+        for line in finding.to_string().lines() {
+            report(printable(line));
+        }
+
+        match finding.verdict {
+            Verdict::Passed => passed += 1,
+            Verdict::Failed(_) => failed += 1,
+            Verdict::NotTested(_) => not_tested += 1,
+        }
+    }
+
+    report(format!(
+        "\n{passed} passed, {failed} failed, {not_tested} not tested."
+    ));
+    Ok(if failed > 0 {
+        ExitCode::FAILURE
+    } else {
+        ExitCode::SUCCESS
+    })
+}
+
+fn template(args: &Test) -> Result<OrderTemplate, String> {
+    let Some(path) = &args.order else {
+        return Ok(OrderTemplate::default());
+    };
+
+    let name = path.display();
+    let body = fs::read(path).map_err(|error| format!("cannot read {name}: {error}"))?;
+    OrderTemplate::parse(&body).map_err(|reason| format!("{name}: {reason}"))
+}

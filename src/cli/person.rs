@@ -1,0 +1,134 @@
+//! `order-service person`: who may use the desk through single sign-on.
+
+use std::io::{Write, stdout};
+
+use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser};
+use clap::{Args, Subcommand};
+use order_service::config::Config;
+use order_service::db::Db;
+use order_service::id::TenantId;
+use order_service::store::api_key;
+use order_service::store::api_key::person::{self, Grant, GrantedTo, Person, Role};
+
+use super::{CliError, open_existing, printable, report};
+
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    /// Grant a person access to a tenant's desk.
+    Add(Add),
+    /// List the people: tenant, name, role, address, subject and state.
+    List,
+    /// Remove a person's access to a tenant, and end their sessions.
+    Remove(PersonName),
+}
+
+#[derive(Args)]
+pub(crate) struct PersonName {
+    /// The tenant. 'key add' creates one.
+    #[arg(long)]
+    tenant: TenantId,
+    /// The person's name in the audit log, such as anna.novak.
+    #[arg(long)]
+    name: String,
+}
+
+#[derive(Args)]
+pub(crate) struct Add {
+    #[command(flatten)]
+    person: PersonName,
+    /// A viewer sees every page. An operator also decides, corrects and cancels.
+    #[arg(long, value_parser = PossibleValuesParser::new(Role::TEXTS))]
+    role: String,
+    #[command(flatten)]
+    account: Account,
+}
+
+#[derive(Args)]
+#[group(required = true, multiple = false)]
+struct Account {
+    /// The person's e-mail address. It counts only if the provider says that it is verified.
+    #[arg(long, value_name = "ADDRESS", value_parser = address)]
+    email: Option<String>,
+    /// The provider's id of the person. The desk shows it to somebody who has no access yet.
+    #[arg(long, allow_hyphen_values = true, value_parser = NonEmptyStringValueParser::new())]
+    subject: Option<String>,
+}
+
+fn address(text: &str) -> Result<String, &'static str> {
+    if !text.contains('@') || text.contains(char::is_whitespace) {
+        return Err("expected an address such as anna@example.com");
+    }
+    Ok(text.to_owned())
+}
+
+pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
+    let mut db = open_existing(config)?;
+    match command {
+        Command::Add(args) => add(config, &mut db, &args),
+        Command::List => list(config, &mut db),
+        Command::Remove(PersonName { tenant, name }) => {
+            person::remove(&mut db, &tenant, &name)?;
+            report(format!(
+                "'{name}' can no longer sign in to '{tenant}' through the provider, and those \
+                 sessions have ended; API keys are revoked with 'key revoke'"
+            ));
+            Ok(())
+        }
+    }
+}
+
+fn add(config: &Config, db: &mut Db, args: &Add) -> Result<(), CliError> {
+    let Some(issuer) = &config.oidc_issuer else {
+        return Err(
+            "set ORDERS_OIDC_ISSUER first, because a person belongs to one provider".into(),
+        );
+    };
+
+    let PersonName { tenant, name } = &args.person;
+    let role = Role::from_text(&args.role).ok_or("there is no such --role")?;
+    let to = match (&args.account.email, &args.account.subject) {
+        (Some(email), _) => GrantedTo::Email(email),
+        (None, subject) => GrantedTo::Subject(subject.as_deref().unwrap_or_default()),
+    };
+    let grant = Grant {
+        tenant_id: tenant,
+        name,
+        role,
+        issuer,
+        to,
+    };
+    person::add(db, &grant)?;
+
+    report(format!(
+        "'{name}' may sign in to '{tenant}' as {role}, through {issuer}"
+    ));
+    Ok(())
+}
+
+fn list(config: &Config, db: &mut Db) -> Result<(), CliError> {
+    writeln!(stdout(), "TENANT\tNAME\tROLE\tADDRESS\tSUBJECT\tSTATE")?;
+    for person in person::list(db)? {
+        let state = state(config, db, &person)?;
+        writeln!(
+            stdout(),
+            "{}\t{}\t{}\t{}\t{}\t{state}",
+            person.tenant_id,
+            person.name,
+            person.role,
+            printable(person.email.as_deref().unwrap_or("-")),
+            printable(person.subject.as_deref().unwrap_or("-")),
+        )?;
+    }
+    Ok(())
+}
+
+/// Whether the person can sign in, and why not.
+fn state(config: &Config, db: &mut Db, person: &Person) -> Result<String, CliError> {
+    if config.oidc_issuer.as_ref() != Some(&person.issuer) {
+        return Ok(format!("no access: belongs to {}", person.issuer));
+    }
+    if api_key::find_valid(db, &person.key_hash)?.is_none() {
+        return Ok("no access: the person's key is revoked".to_owned());
+    }
+    Ok("has access".to_owned())
+}

@@ -1,0 +1,140 @@
+//! `order-service prices`: previews, enables and disables the sync of regular prices.
+
+use std::io::{Write, stdout};
+
+use clap::{Args, Subcommand};
+use order_service::config::Config;
+use order_service::connectors;
+use order_service::db::Db;
+use order_service::id::TenantId;
+use order_service::store::audit_log::security::Action;
+use order_service::store::connection::{self, Destination};
+use order_service::store::shop::{Shop, stock_syncs};
+use order_service::workers::stock_sync;
+use order_service::workers::stock_sync::prices::plan::PricePlan;
+
+use super::stock::{print_status, shop_with_api, show_erp_progress, show_shop_progress, syncer};
+use super::{CliError, audit, hint, open_existing, printable};
+
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    /// Show which prices a round would change, which would wait and which are skipped. Writes
+    /// nothing.
+    Preview(Settings),
+    /// Sync a shop's regular prices from now on, or change its limit. Its API key needs write
+    /// access.
+    Enable(Settings),
+    /// Stop the sync. The shop keeps its prices.
+    Disable(ShopName),
+    /// List the syncs: tenant, channel, limit, last complete round and last error.
+    Status,
+}
+
+#[derive(Args)]
+pub(crate) struct ShopName {
+    /// The tenant.
+    #[arg(long)]
+    tenant: TenantId,
+    /// The shop's channel.
+    #[arg(long)]
+    channel: String,
+}
+
+#[derive(Args)]
+pub(crate) struct Settings {
+    #[command(flatten)]
+    name: ShopName,
+    /// The largest change of a price, in percent, that is written without an operator's approval.
+    /// With 0, every change waits.
+    #[arg(long, value_name = "PERCENT", default_value_t = 20, value_parser = clap::value_parser!(i32).range(0..=100))]
+    limit: i32,
+}
+
+pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
+    let mut db = open_existing(config)?;
+
+    match command {
+        Command::Preview(Settings { name, limit }) => {
+            let shop = find_shop(&mut db, &name)?;
+            print_plan(&preview(config, &shop, limit)?)?;
+        }
+        Command::Enable(Settings { name, limit }) => {
+            find_shop(&mut db, &name)?;
+            stock_syncs::enable_prices(&mut db, &name.tenant, &name.channel, limit)?;
+            record(&mut db, &name, &format!("enabled, limit {limit} %"))?;
+            hint(
+                "Enabled. The running service does the rounds; 'prices status' shows the result. \
+                 Changes that wait for approval are listed at the desk.",
+            );
+        }
+        Command::Disable(name) => {
+            if !stock_sync::disable_prices(&mut db, &name.tenant, &name.channel)? {
+                return Err(
+                    "this sync is not enabled; 'prices status' lists those that are".into(),
+                );
+            }
+            record(&mut db, &name, "disabled")?;
+        }
+        Command::Status => {
+            for sync in stock_syncs::all(&mut db)? {
+                if sync.prices_enabled {
+                    print_status(&sync, &format!("limit {} %", sync.price_limit))?;
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The shop, provided that its prices can be synced.
+fn find_shop(db: &mut Db, name: &ShopName) -> Result<Shop, CliError> {
+    let shop = shop_with_api(db, &name.tenant, &name.channel)?;
+
+    let erp = connection::find(db, &name.tenant, Destination::Erp)?;
+    let driver = erp.and_then(|erp| connectors::driver(&erp.kind));
+    if !driver.is_some_and(|driver| driver.has_prices()) {
+        return Err("prices can be read only from Odoo, and this tenant's ERP is none".into());
+    }
+    Ok(shop)
+}
+
+fn record(db: &mut Db, name: &ShopName, detail: &str) -> Result<(), CliError> {
+    let subject = format!("prices:{}", name.channel);
+    audit(
+        db,
+        &name.tenant,
+        Action::ConnectionChanged,
+        &subject,
+        detail,
+    )?;
+    Ok(())
+}
+
+fn preview(config: &Config, shop: &Shop, limit: i32) -> Result<PricePlan, CliError> {
+    let syncer = syncer(config)?;
+    let preview = syncer.preview_prices(shop, limit, &show_shop_progress, &show_erp_progress);
+    let plan = actix_web::rt::System::new().block_on(preview);
+    Ok(plan.map_err(|error| printable(&error.to_string()))?)
+}
+
+fn print_plan(plan: &PricePlan) -> Result<(), CliError> {
+    for change in &plan.changes {
+        writeln!(stdout(), "{}\t{change}", printable(&change.sku))?;
+    }
+    for (change, doubt) in &plan.waiting {
+        let sku = printable(&change.sku);
+        writeln!(stdout(), "{sku}\t{change}\twaits: {}", doubt.text())?;
+    }
+    for (sku, reason) in &plan.skipped {
+        writeln!(stdout(), "{}\tskipped: {}", printable(sku), reason.text())?;
+    }
+
+    hint(format!(
+        "Would change {}, ask for the approval of {}, skip {} and keep {}. Nothing was written.",
+        plan.changes.len(),
+        plan.waiting.len(),
+        plan.skipped.len(),
+        plan.unchanged
+    ));
+    Ok(())
+}

@@ -1,0 +1,183 @@
+//! `order-service shop show` and `shop change`: a shop's settings, one at a time.
+//!
+//! A setting is a field of the JSON object that `--settings` replaces as a whole. An entry of an
+//! object is a setting too: `skus.MUG` is the entry `MUG` of the field `skus`.
+
+use clap::Args;
+use connector::shop::KEY_IN_URL;
+use order_service::connectors;
+use order_service::db::Db;
+use order_service::store::connection::{self, Connection};
+use order_service::store::shop::{self, Shop};
+use serde_json::{Map, Value};
+
+use super::{ShopName, destination, find, save};
+use crate::cli::{CliError, as_shell_word, hint, print_changes, printable, report, without_query};
+
+type Settings = Map<String, Value>;
+
+#[derive(Args)]
+pub(crate) struct Change {
+    #[command(flatten)]
+    shop_name: ShopName,
+    /// Give a setting a value, as JSON or as plain text, such as manualRefunds=dashboard. A dot names
+    /// one entry of an object, as in skus.MUG=MUG-01. May be repeated.
+    #[arg(
+        long = "setting",
+        value_name = "NAME=VALUE",
+        required_unless_present = "removed"
+    )]
+    added: Vec<String>,
+    /// Remove a setting, or one entry of an object, such as skus.MUG; may be repeated.
+    #[arg(long = "remove", value_name = "NAME")]
+    removed: Vec<String>,
+}
+
+/// Prints how a shop is registered, and how it is notified. A custom shop is only notified.
+pub(super) fn show(db: &mut Db, shop_name: &ShopName) -> Result<(), CliError> {
+    let notified = connection::find(db, &shop_name.tenant, destination(shop_name)?)?;
+    let is_registered = shop::find(db, &shop_name.tenant, &shop_name.channel)?.is_some();
+
+    if is_registered || notified.is_none() {
+        show_registration(&find(db, shop_name)?)?;
+    }
+    if let Some(notified) = notified {
+        show_notifications(&notified)?;
+    }
+    Ok(())
+}
+
+fn show_registration(shop: &Shop) -> Result<(), CliError> {
+    report(format!("--kind {}", shop.kind));
+    if let Some(url) = &shop.url {
+        report(format!("--url {}", without_query(url)));
+    }
+    if let Some(name) = &shop.api_key_name {
+        report(format!("--api-key-env {}", as_shell_word(name)));
+    }
+    if !shop.secret_name.is_empty() {
+        report(format!("--secret-env {}", as_shell_word(&shop.secret_name)));
+    }
+    if shop.allow_private {
+        report("--allow-private");
+    }
+
+    for setting in as_options(&serde_json::from_str(&shop.settings)?) {
+        report(setting);
+    }
+    Ok(())
+}
+
+fn show_notifications(notified: &Connection) -> Result<(), CliError> {
+    report(format!("notify: kind={}", notified.kind));
+    if let Some(url) = &notified.url {
+        report(format!("notify: url={}", without_query(url)));
+    }
+    if let Some(name) = &notified.secret_name {
+        report(format!("notify: secret-env={}", as_shell_word(name)));
+    }
+    if notified.allow_private {
+        report("notify: allow-private");
+    }
+
+    let options: Settings = serde_json::from_str(&notified.options)?;
+    for (name, value) in options {
+        report(printable(&format!("notify: {name}={value}")));
+    }
+    Ok(())
+}
+
+pub(super) fn run(db: &mut Db, args: &Change) -> Result<(), CliError> {
+    let known = find(db, &args.shop_name)?;
+    let before: Settings = serde_json::from_str(&known.settings)?;
+
+    let mut after = before.clone();
+    for name in &args.removed {
+        remove(&mut after, name).ok_or_else(|| {
+            format!("the shop has no setting {name} to remove; 'shop show' lists them")
+        })?;
+    }
+    for assignment in &args.added {
+        assign(&mut after, assignment)?;
+    }
+    let settings = serde_json::to_string(&after)?;
+
+    // Reading the first day validates all settings. That day also moves the poll, and without it
+    // the whole history of the shop could be imported.
+    let connector = connectors::shop(&known.kind).ok_or("there is no connector of this kind")?;
+    if connector.first_day(&settings)? != connector.first_day(&known.settings)? {
+        return Err(
+            "to change the first day, repeat 'shop connect' or 'shop set' with --from".into(),
+        );
+    }
+
+    // The notifications have their own copy of this setting, and would keep the key in their URLs.
+    if after.get(KEY_IN_URL) != before.get(KEY_IN_URL) {
+        return Err("to change keyInUrl, repeat 'shop connect' with --key-in-url=BOOL".into());
+    }
+
+    save(db, &Shop { settings, ..known }, None)?;
+
+    print_changes(&as_options(&before), &as_options(&after));
+    hint("Orders that the old settings skipped are imported only with --from and their date.");
+    Ok(())
+}
+
+/// Returns the value that the setting has had.
+fn remove(settings: &mut Settings, name: &str) -> Option<Value> {
+    match name.split_once('.') {
+        Some((field, entry)) => settings
+            .get_mut(field)?
+            .as_object_mut()?
+            .shift_remove(entry),
+        None => settings.shift_remove(name),
+    }
+}
+
+fn assign(settings: &mut Settings, assignment: &str) -> Result<(), CliError> {
+    let (name, text) = assignment
+        .split_once('=')
+        .ok_or("--setting needs NAME=VALUE, such as manualRefunds=dashboard")?;
+
+    let Some((field, entry)) = name.split_once('.') else {
+        let value = serde_json::from_str(text).unwrap_or_else(|_| Value::from(text));
+        settings.insert(name.to_owned(), value);
+        return Ok(());
+    };
+
+    let entries = settings
+        .entry(field)
+        .or_insert_with(|| Value::Object(Map::new()))
+        .as_object_mut()
+        .ok_or_else(|| format!("the setting {field} has no entries; give its whole value"))?;
+    entries.insert(entry.to_owned(), entry_value(text));
+    Ok(())
+}
+
+/// An entry is text unless it is a JSON string, object or array, because a SKU such as 10023 is
+/// not a number.
+fn entry_value(text: &str) -> Value {
+    match serde_json::from_str::<Value>(text) {
+        Ok(value @ (Value::String(_) | Value::Object(_) | Value::Array(_))) => value,
+        _ => Value::from(text),
+    }
+}
+
+/// Each setting as the option of `shop change` that makes it.
+fn as_options(settings: &Settings) -> Vec<String> {
+    let mut assignments = Vec::new();
+    for (field, value) in settings {
+        let Some(entries) = value.as_object() else {
+            assignments.push(format!("{field}={value}"));
+            continue;
+        };
+        for (entry, value) in entries {
+            assignments.push(format!("{field}.{entry}={value}"));
+        }
+    }
+
+    assignments
+        .iter()
+        .map(|assignment| format!("--setting {}", as_shell_word(assignment)))
+        .collect()
+}

@@ -1,0 +1,249 @@
+//! A shop that was restored from a backup.
+//!
+//! Staff refund 10 at noon, and the shop is then restored to the morning. Its order now lacks the
+//! refund, exactly as if staff had deleted it. But the customer has the money, so the credit note
+//! must stay. Likewise a lost cancellation must not reopen the order, nor a lost edit revert it.
+//!
+//! A snapshot that has gone back like this is *rolled back*. It is not applied. An issue lists
+//! what the shop has lost, until the shop has it again or an operator closes the issue.
+
+use std::borrow::Cow;
+
+use connector::shop::{ShopRefund, Snapshot, Stage};
+use model::order::diff::{self, ChangedField};
+
+use super::{InboxFacts, InboxPlanner, OurOrder};
+use crate::db;
+use crate::issues::{Issue, IssueCode, IssueState};
+
+/// The subject of the issue about an order that the shop no longer has at all.
+const WHOLE_ORDER: &str = "order";
+
+/// What else is known of a snapshot that may be rolled back.
+#[derive(Clone, Copy, Debug)]
+pub struct Arrival<'a> {
+    /// Whether we have fetched the snapshot, and no webhook event has announced a change since the
+    /// last applied one. A shop whose clock was put back announces its changes, a restore does not.
+    pub is_unannounced: bool,
+    /// The order's issues, including closed ones.
+    pub issues: &'a [(Issue, IssueState)],
+}
+
+/// Whether the `incoming` snapshot of an imported order is rolled back. `applied` is the last
+/// snapshot that was applied.
+#[must_use]
+pub fn is_rolled_back(applied: &Snapshot, incoming: &Snapshot, arrival: Arrival<'_>) -> bool {
+    let Some(issue) = issue_about_losses(applied, incoming) else {
+        return false;
+    };
+
+    let mut stored = arrival.issues.iter();
+    if stored.any(|(other, state)| *state == IssueState::Closed && other.is(&issue)) {
+        return false;
+    }
+
+    // An order that has vanished without a webhook event was lost, and not deleted.
+    if incoming.deleted {
+        return arrival.is_unannounced;
+    }
+
+    // Later changes of a rolled back order have new dates, and still lack what was lost.
+    if has_open_loss(arrival.issues) {
+        return true;
+    }
+    if incoming.incomplete {
+        return false;
+    }
+
+    let has_gone_back = incoming.modified_at < applied.modified_at;
+    if has_gone_back {
+        return arrival.is_unannounced;
+    }
+
+    // A restored shop soon cancels the orders that its backup has as unpaid, with a new date.
+    let has_lost_payment = applied.payment.is_some() && incoming.payment.is_none();
+    let is_later = incoming.modified_at > applied.modified_at;
+    is_later && has_lost_payment && incoming.stage == Stage::Cancelled
+}
+
+/// Whether an open issue says that the shop has lost something of the order.
+#[must_use]
+pub fn has_open_loss(issues: &[(Issue, IssueState)]) -> bool {
+    issues
+        .iter()
+        .any(|(issue, state)| issue.code == IssueCode::LostInShop && *state == IssueState::Open)
+}
+
+/// The issue that lists what `incoming` lacks of `applied`, or `None` if it lacks nothing.
+fn issue_about_losses(applied: &Snapshot, incoming: &Snapshot) -> Option<Issue> {
+    let issue = Issue::new(IssueCode::LostInShop);
+    if applied.deleted {
+        return None;
+    }
+
+    if incoming.deleted {
+        let is_in_trash = !incoming.status.is_empty();
+        let had_ended = matches!(applied.stage, Stage::Cancelled | Stage::Failed);
+        if is_in_trash || had_ended {
+            return None;
+        }
+
+        let advice = "The order stands here and in the ERP, with its payments and refunds. Do not \
+                      enter it in the shop again: it would be delivered twice. Choose Done, and \
+                      tell the customer of shipments yourself.";
+        return Some(
+            issue
+                .subject(WHOLE_ORDER)
+                .value("the whole order")
+                .detail(advice),
+        );
+    }
+
+    // A reused id has an issue of its own.
+    if incoming.identity != applied.identity && !incoming.incomplete {
+        return None;
+    }
+
+    let mut refund_ids = applied.refund_ids.clone();
+    refund_ids.retain(|id| !incoming.refund_ids.contains(id));
+
+    let losses = describe_losses(applied, incoming, &refund_ids);
+    if losses.is_empty() {
+        return None;
+    }
+
+    let mut advice = "Enter that in the shop again.".to_owned();
+    if !refund_ids.is_empty() {
+        advice += " Enter a refund as a manual one, with the same amount: the customer has the \
+                   money, and it is not credited twice.";
+    }
+    advice += " Then choose Done. Until then, no change of the shop's order reaches the ERP.";
+
+    // The closed issue keeps only its subject, so the ids of the lost refunds are stored there.
+    let date = applied.modified_at.map(db::rfc3339).unwrap_or_default();
+    let subject = format!("{date} {}", refund_ids.join(" "));
+    Some(
+        issue
+            .subject(&subject)
+            .value(&losses.join(", "))
+            .detail(&advice),
+    )
+}
+
+/// Names each thing that the shop has lost, such as `a refund of 10.00 EUR`.
+fn describe_losses(applied: &Snapshot, incoming: &Snapshot, refund_ids: &[String]) -> Vec<String> {
+    let mut losses = Vec::new();
+
+    if applied.payment.is_some() && incoming.payment.is_none() {
+        losses.push("the payment".to_owned());
+    }
+
+    for id in refund_ids {
+        let mut refunds = applied.refunds.iter().flatten();
+        losses.push(
+            match (refunds.find(|refund| refund.id == *id), applied.total) {
+                (Some(refund), Some((_, currency))) => {
+                    format!("a refund of {}", currency.format_amount(refund.amount))
+                }
+                _ => format!("the refund {id}"),
+            },
+        );
+    }
+
+    if let (Ok(before), Ok(now)) = (&applied.order, &incoming.order) {
+        // Neither a product's current SKU nor the wait for the payment is an edit of the order.
+        let mut changes = diff::between(now, before);
+        changes.retain(|change| !matches!(change.field, ChangedField::Sku | ChangedField::Hold));
+        if !changes.is_empty() {
+            losses.push(format!("an edit ({})", diff::describe(&changes)));
+        }
+    }
+
+    if applied.status != incoming.status {
+        losses.push(format!(
+            "the status '{}' (it shows '{}')",
+            applied.status, incoming.status
+        ));
+    }
+    losses
+}
+
+impl InboxPlanner<'_> {
+    /// Lists what a rolled back snapshot lacks, and leaves the order as it is.
+    pub(super) fn report_losses(&mut self, rolled_back: &Snapshot) {
+        if let Some(issue) = issue_about_losses(&self.facts.current, rolled_back) {
+            self.raise(issue);
+        }
+
+        self.keep_issues_where(|issue, _| issue.code != IssueCode::LostInShop);
+    }
+
+    /// Whether an operator has closed the issue that said that the shop has lost the whole order.
+    pub(super) fn is_known_to_be_lost(&self) -> bool {
+        self.stored_issues(IssueCode::LostInShop)
+            .any(|(issue, state)| *state == IssueState::Closed && issue.subject == WHOLE_ORDER)
+    }
+}
+
+/// Returns the facts as if the shop still had the refunds that it has lost.
+///
+/// The shop has lost refund 31 of 10.00, which is recorded here. If staff have entered 10.00 again
+/// as refund 40, refund 31 takes its place. Otherwise refund 31 is added. Either way, the planner
+/// neither withdraws refund 31 nor sends refund 40.
+///
+/// A refund through the gateway has moved money again, so it is never the lost one.
+pub(super) fn with_lost_refunds(facts: &InboxFacts) -> Cow<'_, InboxFacts> {
+    let Some(ours) = &facts.ours else {
+        return Cow::Borrowed(facts);
+    };
+
+    let mut facts_with_refunds = Cow::Borrowed(facts);
+    for lost in lost_refunds(facts, ours) {
+        let current = &mut facts_with_refunds.to_mut().current;
+
+        if let Some(listed) = &mut current.refunds {
+            let entered_again = listed.iter().position(|refund| {
+                let is_manual = refund.returned_via.is_some();
+                is_manual && refund.amount == lost.amount && !ours.has_refund(&refund.id)
+            });
+            if let Some(place) = entered_again {
+                let new_id = listed.remove(place).id;
+                current.refund_ids.retain(|id| *id != new_id);
+            }
+            listed.insert(0, lost.clone());
+        }
+        current.refund_ids.insert(0, lost.id);
+    }
+    facts_with_refunds
+}
+
+/// The recorded refunds that a closed issue names as lost, and that the shop does not list.
+fn lost_refunds(facts: &InboxFacts, ours: &OurOrder) -> Vec<ShopRefund> {
+    let lost_ids: Vec<&str> = facts
+        .issues
+        .iter()
+        .filter(|(issue, state)| {
+            issue.code == IssueCode::LostInShop && *state == IssueState::Closed
+        })
+        .flat_map(|(issue, _)| issue.subject.split(' ').skip(1))
+        .collect();
+
+    let mut lost = Vec::new();
+    for entry in ours.ledger.refunds() {
+        let Some(id) = &entry.refund.external_refund_id else {
+            continue;
+        };
+
+        if lost_ids.contains(&id.as_str()) && !facts.current.refund_ids.contains(id) {
+            lost.push(ShopRefund {
+                id: id.clone(),
+                amount: entry.refund.amount,
+                reason: None,
+                refunded_at: None,
+                lines: Vec::new(),
+                returned_via: None,
+            });
+        }
+    }
+    lost
+}

@@ -1,0 +1,247 @@
+//! Odoo mails the documents that the service posts to a local mail server. It needs `wkhtmltopdf`
+//! for their PDFs.
+
+use std::process::Command;
+
+use fastrand::Rng;
+use order_service::config::Config;
+use serde_json::json;
+
+use super::fixture::{Firm, ON_ORDER, order};
+use crate::odoo::server::call_of;
+use crate::odoo::tenant::secrets;
+use support::lossy_proxy::NetworkFault;
+use support::ports::UNREACHABLE;
+use support::process::Process;
+use support::relay::{ManualRelay, end_leases, make_due, relay_config};
+use support::smtp::{FakeSmtp, Phase, Step};
+use support::world::{World, on_postgres};
+
+const COMPANY: &str = "invoices@firm.example";
+const API_USER: &str = "service@example.com";
+
+/// The method that makes the PDF and sends the mail.
+const SEND: &str = "action_send_and_print";
+
+/// The settings of a relay that waits for Odoo, and whose settle window outlasts the test.
+const PATIENT: [(&str, &str); 3] = [
+    ("ORDERS_ERP_TIMEOUT", "4m"),
+    ("ORDERS_LEASE", "10m"),
+    ("ORDERS_ERP_SETTLE", "1h"),
+];
+
+on_postgres! {
+    async fn each_customer_gets_each_document_once_through_lost_responses_and_a_crash(world: World) {
+        let (firm, mail_server) = with_mail_server(&world);
+        firm.connect(&["--invoice", "paid", "--send-invoices"]);
+        lose_responses(&firm);
+
+        let mut order_ids = Vec::new();
+        for customer in 1..=19 {
+            order_ids.push(buy(&firm, &format!("buyer{customer}"), true).await);
+        }
+        firm.settle().await;
+
+        for order_id in &order_ids[..5] {
+            firm.refund(order_id, "1", "5.00", 0).await;
+        }
+        firm.settle().await;
+
+        buy(&firm, "buyer20", true).await;
+        crash_while_sending(&firm).await;
+        firm.settle().await;
+
+        let posted = firm.tenant.odoo.lines("move_type", "account_move WHERE state = 'posted' AND move_type <> 'entry'");
+        let counts = ["out_invoice", "out_refund"].map(|kind| posted.iter().filter(|one| *one == kind).count());
+        assert_eq!(counts, [20, 5], "{}", firm.failures());
+        assert_eq!(received(&mail_server), documents(&firm, "true"), "{}", firm.failures());
+
+        assert!(firm.tenant.proxy.faults() >= 12, "too few responses were lost");
+        assert_eq!(world.count("outbox WHERE state <> 'delivered'"), 0, "{}", firm.failures());
+        assert_eq!(world.count("issues WHERE code = 'invoice_not_sent'"), 0, "{}", firm.failures());
+    }
+
+    async fn only_new_documents_of_ours_are_sent_and_a_failure_holds_up_no_booking(world: World) {
+        let (firm, mail_server) = with_mail_server(&world);
+        let tenant = &firm.tenant;
+        let odoo = &tenant.odoo;
+
+        // This order is invoiced before the option, and ships after it.
+        firm.connect(&["--invoice", "paid"]);
+        buy(&firm, "earlier", true).await;
+        firm.settle().await;
+        tenant.change("res.lang", "code = 'de_DE'", &json!({"active": true}));
+        firm.connect(&["--invoice", "paid", "--pay-out-refunds", "--send-invoices", "--default-language", "de"]);
+        firm.ship("earlier", 1).await;
+
+        // Staff are faster with this invoice.
+        buy(&firm, "by-staff", true).await;
+        tenant.relay.drain(&world).await;
+        tenant.invoice();
+        tenant.press("account.move", "action_post");
+        firm.settle().await;
+        firm.expect("17.85 matched | 17.85", &[]);
+        assert_eq!(received(&mail_server), [""; 0]);
+
+        // The address is missing, until staff enter it.
+        let order_id = buy(&firm, "nameless", false).await;
+        firm.settle().await;
+        firm.refund(&order_id, "1", "5.00", 0).await;
+        firm.settle().await;
+        firm.expect("17.85 matched, -5.00 matched | 17.85, -5.00", &["invoice_not_sent"]);
+        tenant.change("res.partner", "name = 'nameless'", &json!({"email": "found@example.com"}));
+        world.database().execute("UPDATE order_checks SET due_at = '2000-01-01'");
+        firm.settle().await;
+        firm.expect("17.85 matched, -5.00 matched | 17.85, -5.00", &[]);
+        let delivered = documents(&firm, "invoice_origin = (SELECT max(name) FROM sale_order)");
+        assert_eq!((delivered.len(), received(&mail_server)), (2, delivered.clone()));
+        assert_eq!(odoo.lines("lang", "res_partner WHERE name = 'nameless'"), ["de_DE"]);
+
+        // The mail server rejects a mail. The service reports that, and does not try again.
+        mail_server.script(&[Step::Reply(Phase::Recipient, "550 no such mailbox")]);
+        buy(&firm, "mistyped", true).await;
+        firm.settle().await;
+        firm.expect("17.85 matched | 17.85", &["invoice_not_sent"]);
+
+        // Without the company's address, Odoo would send as the API user.
+        tenant.change("res.company", "true", &json!({"email": false}));
+        // Other options give the connection a new cache, which has the company without its address.
+        tenant.set_options(&json!({"bookkeeping": {"invoice": "paid", "sendInvoices": true}}));
+        buy(&firm, "no-sender", true).await;
+        firm.settle().await;
+        firm.expect("17.85 matched | 17.85", &["order.settled"]);
+        assert_eq!(received(&mail_server), delivered);
+    }
+}
+
+/// A firm with an e-mail address, whose Odoo sends its mails to the returned server.
+fn with_mail_server(world: &World) -> (Firm<'_>, FakeSmtp) {
+    let renderer = Command::new("wkhtmltopdf").arg("--version").output();
+    renderer.expect("Odoo needs wkhtmltopdf for an invoice's PDF; Debian has a package of it");
+
+    let firm = Firm::open(world);
+    let tenant = &firm.tenant;
+    let mail_server = FakeSmtp::start();
+
+    let url = mail_server.url();
+    let port = url.rsplit(':').next().map(str::parse::<u16>);
+    let port = port.and_then(Result::ok).expect("the URL has a port");
+    let server = json!({"name": "Local", "smtp_host": "127.0.0.1", "smtp_port": port});
+    tenant.create("ir.mail_server", &server);
+    tenant.change("res.company", "true", &json!({"email": COMPANY}));
+
+    // The PDFs go without style sheets, which would take Odoo longer than all the mails.
+    let nowhere = json!({"key": "report.url", "value": format!("http://{UNREACHABLE}")});
+    tenant.create("ir.config_parameter", &nowhere);
+
+    (firm, mail_server)
+}
+
+/// A new customer pays 17.85 for a mug. The name is also the order's number. Returns the order's id.
+async fn buy(firm: &Firm<'_>, name: &str, has_address: bool) -> String {
+    let mut customer = json!({"name": name});
+    if has_address {
+        customer["email"] = json!(format!("{name}@example.com"));
+    }
+
+    let mut order = order(ON_ORDER, 1);
+    order["customerId"] = json!(name);
+    order["customer"] = customer;
+    firm.buy(name, order).await
+}
+
+/// Of the requests that send a mail, every second one loses its response, and every fifth one does
+/// not reach Odoo. The steps before a mail lose a few responses too.
+fn lose_responses(firm: &Firm<'_>) {
+    let mut mails = 0;
+    let mut other_steps = 0;
+
+    firm.tenant.proxy.set_policy(move |request| {
+        let (model, method) = call_of(request);
+
+        let fault = if method == SEND {
+            mails += 1;
+            match (mails % 5, mails % 2) {
+                (0, _) => Some(NetworkFault::RequestTruncated),
+                (_, 0) => Some(NetworkFault::ResponseLost),
+                _ => None,
+            }
+        } else if model == "account.move" && method.ends_with("_post") {
+            other_steps += 1;
+            (other_steps % 7 == 0).then_some(NetworkFault::ResponseLost)
+        } else {
+            None
+        };
+        fault.map(|fault| (fault, Rng::with_seed(0)))
+    });
+}
+
+/// Kills a relay whose request for the newest order's mail is on its way. That request reaches Odoo
+/// only after another relay has looked for the mail in vain.
+async fn crash_while_sending(firm: &Firm<'_>) {
+    let (world, tenant) = (firm.world, &firm.tenant);
+    let proxy = &tenant.proxy;
+
+    // The poll queues the bookkeeping of the exported order.
+    proxy.set_policy(|_| None);
+    tenant.relay.drain(world).await;
+    assert_eq!(tenant.poll().await, None);
+
+    proxy.hold(SEND);
+    let settings = [&tenant.process_settings()[..], &PATIENT].concat();
+    let doomed = Process::relay(world.database().url(), &settings);
+    proxy.until_held().await;
+    doomed.kill();
+    end_leases(world);
+
+    let requests = proxy.posts(SEND);
+    let successor = ManualRelay::of(&Config {
+        secrets: secrets(&tenant.odoo),
+        ..relay_config(world.database(), &PATIENT)
+    });
+    for _ in 0..2 {
+        make_due(world);
+        assert_eq!(successor.step().await, 1);
+    }
+    assert_eq!(proxy.posts(SEND), requests, "it waits for the window");
+
+    proxy.release();
+    proxy.until_idle().await;
+}
+
+/// The address and the number of each document that meets an SQL condition, sorted.
+fn documents(firm: &Firm<'_>, condition: &str) -> Vec<String> {
+    let mut documents = firm.tenant.odoo.lines(
+        "(SELECT email FROM res_partner WHERE id = partner_id), name",
+        &format!("account_move WHERE state = 'posted' AND move_type <> 'entry' AND {condition}"),
+    );
+    documents.sort();
+    documents
+}
+
+/// The same of each mail to a customer. It must come from the company, and have that document as a
+/// PDF.
+fn received(mail_server: &FakeSmtp) -> Vec<String> {
+    let mut received = Vec::new();
+
+    for mail in mail_server.mails() {
+        // Odoo tells the API user of an invoice that staff have made for one of its sales.
+        if mail.recipients == [API_USER] {
+            continue;
+        }
+
+        let sender = mail.header("From");
+        assert!(sender.contains(COMPANY), "{sender}");
+
+        let subject = mail.header("Subject");
+        let mut words = subject.split([' ', ')']);
+        let number = words.find(|word| word.contains("INV/")).expect(&subject);
+        let file_name = format!("{}.pdf", number.replace('/', "_"));
+        assert!(mail.raw.contains(&file_name), "{subject}: no {file_name}");
+
+        received.push(format!("{} {number}", mail.recipients.join(" ")));
+    }
+
+    received.sort();
+    received
+}

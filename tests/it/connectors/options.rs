@@ -1,0 +1,200 @@
+//! Showing, changing and removing the options of a connection one at a time.
+
+use support::database::{Database, Dialect};
+use support::ports::UNREACHABLE;
+use support::process;
+use support::relay::SECRET;
+
+/// An operator with a tenant, and without a running service.
+struct Operator(Database);
+
+impl Operator {
+    fn new() -> Operator {
+        let operator = Operator(Database::migrated(Dialect::Sqlite));
+        operator.run("key add --client shop --scopes orders:write");
+        operator
+    }
+
+    /// Returns what a command prints, or else its error. Blanks separate its words.
+    fn try_run(&self, command: &str) -> Result<String, String> {
+        let arguments: Vec<&str> = command
+            .split_whitespace()
+            .chain(["--tenant", "acme"])
+            .collect();
+        let output = process::run(self.0.url(), &arguments, &[SECRET]);
+
+        if !output.status.success() {
+            return Err(String::from_utf8_lossy(&output.stderr).into_owned());
+        }
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
+    #[track_caller]
+    fn run(&self, command: &str) -> String {
+        let printed = self.try_run(command).expect(command);
+        assert!(!printed.contains(SECRET.1), "{printed}");
+        printed
+    }
+
+    fn connect(&self, kind: &str, options: &str) {
+        self.run(&format!("erp set {} {options}", remote(kind)));
+    }
+
+    /// What `erp show` prints, in one line.
+    fn show(&self) -> String {
+        self.run("erp show").trim_end().replace('\n', " ")
+    }
+
+    fn stored_options(&self) -> String {
+        let rows = self.0.rows("SELECT options FROM connections");
+        rows[0]["options"].to_string()
+    }
+}
+
+fn remote(kind: &str) -> String {
+    format!(
+        "--kind {kind} --url http://{UNREACHABLE}/erp --secret-env {} --allow-private",
+        SECRET.0
+    )
+}
+
+#[test]
+fn erp_show_prints_what_erp_set_was_given() {
+    let operator = Operator::new();
+
+    for (kind, options) in [
+        (
+            "odoo",
+            "--database shop --login api --pricelist EUR=1 --bundle-sku SET --set-sku A \
+             --set-sku B --box-sku C --match-email all --default-language de_DE \
+             --seller-charges-no-tax --accept-revenue-account 7 --invoice paid --send-invoices \
+             --pay-out-refunds --target draft --payments ignore --journal USD:card=8 \
+             --time-zone Europe/Berlin --unit KGM=2 --tax 19=14 --tax EU:0=3 --warehouse 1 \
+             --shipping-sku SHIP --shipping-sku 7=SHIP-7 --fee-sku FEE --discount-sku OFF \
+             --gift-card-sku GIFT --deposit-sku CRATE --rounding-sku CENT",
+        ),
+        (
+            "odoo",
+            "--database shop --target confirmed --payments note --journal invoice=7",
+        ),
+        (
+            "tryton",
+            "--web-shop 1 --company 2 --target confirmed --payments note",
+        ),
+        (
+            "webhook",
+            "--unknown-outcome resend --accepts order.amended,order.reopened --reports-sales \
+             --header X-Api-Key=ORDERS_SECRET_HOOK",
+        ),
+    ] {
+        operator.connect(kind, options);
+        assert_eq!(operator.show(), format!("{} {options}", remote(kind)));
+    }
+}
+
+#[test]
+fn erp_change_keeps_what_it_does_not_name() {
+    let operator = Operator::new();
+    operator.connect(
+        "odoo",
+        "--database shop --invoice paid --target draft --tax 19=14 --tax 7=13 --warehouse 1 \
+         --shipping-sku SHIP --shipping-sku 7=SHIP-7",
+    );
+
+    // Invoicing also keeps the time at which it was switched on.
+    let stored = operator.stored_options();
+    operator.run("erp change --invoice paid");
+    assert_eq!(operator.stored_options(), stored);
+
+    let printed =
+        operator.run("erp change --tax 19=15 --warehouse 2 --shipping-sku POST --send-invoices");
+    assert!(printed.contains("removed: --tax 19=14\n"), "{printed}");
+    assert!(printed.contains("added: --tax 19=15\n"), "{printed}");
+
+    operator.run("erp change --remove target --remove warehouse=1 --remove shipping-sku=7");
+    let expected = format!(
+        "{} --database shop --invoice paid --send-invoices --target confirmed --payments note \
+         --tax 7=13 --tax 19=15 --warehouse 2 --shipping-sku POST",
+        remote("odoo")
+    );
+    assert_eq!(operator.show(), expected);
+
+    for (change, cause) in [
+        ("", "name an option"),
+        ("--remove tax=5", "has no tax=5"),
+        ("--remove database", "--database"),
+        ("--remove invoice", "--send-invoices needs --invoice"),
+        ("--web-shop 1", "has no --web-shop"),
+        ("--time-zone Mars", "unknown time zone"),
+    ] {
+        let error = operator.try_run(&format!("erp change {change}"));
+        let error = error.expect_err(change);
+        assert!(error.contains(cause), "{change}: {error}");
+    }
+    assert_eq!(operator.show(), expected);
+}
+
+#[test]
+fn a_token_in_the_url_is_kept_but_not_shown() {
+    let operator = Operator::new();
+    operator.connect("webhook", "");
+
+    let printed = [
+        operator.run(&format!("erp change --url http://{UNREACHABLE}/?t=hunter2")),
+        operator.run("erp change --reports-sales"),
+        operator.show(),
+    ];
+
+    assert!(!printed.concat().contains("hunter2"), "{printed:?}");
+    assert_eq!(operator.0.count("connections WHERE url LIKE '%hunter2'"), 1);
+}
+
+#[test]
+fn an_option_of_a_newer_version_is_not_dropped_in_silence() {
+    let operator = Operator::new();
+    operator.connect("webhook", "");
+    let store = r#"UPDATE connections SET options = '{"newer":true}'"#;
+    operator.0.execute(store);
+
+    let error = operator.try_run("erp change --reports-sales");
+
+    assert!(error.is_err_and(|error| error.contains("cannot show or keep")));
+}
+
+#[test]
+fn shop_change_keeps_the_settings_that_it_does_not_name() {
+    let operator = Operator::new();
+    let secret = SECRET.0;
+    let settings = r#"{"since":"2026-01-01","bought":["processing"],"skus":{"A":"1","B.1":"2"}}"#;
+    operator.run(&format!(
+        "shop set --channel web --kind woocommerce --secret-env {secret} --settings {settings}"
+    ));
+
+    operator.run(
+        "shop change --channel web --remove bought --remove skus.B.1 --setting skus.C=CUP \
+         --setting skus.MUG=10023 --setting manualRefunds=dashboard",
+    );
+
+    for (change, cause) in [
+        ("--remove bought", "no setting bought"),
+        ("--remove since", "--from"),
+        ("--setting keyInUrl=true", "--key-in-url"),
+        ("--setting colour=red", "colour"),
+    ] {
+        let error = operator.try_run(&format!("shop change --channel web {change}"));
+        let error = error.expect_err(change);
+        assert!(error.contains(cause), "{change}: {error}");
+    }
+
+    let shown = operator.run("shop show --channel web");
+    let expected = [
+        "--kind woocommerce",
+        &format!("--secret-env {secret}"),
+        r#"--setting 'since="2026-01-01"'"#,
+        r#"--setting 'skus.A="1"'"#,
+        r#"--setting 'skus.C="CUP"'"#,
+        r#"--setting 'skus.MUG="10023"'"#,
+        r#"--setting 'manualRefunds="dashboard"'"#,
+    ];
+    assert_eq!(shown.lines().collect::<Vec<_>>(), expected);
+}

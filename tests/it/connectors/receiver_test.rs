@@ -1,0 +1,215 @@
+//! `erp test` passes the sample receiver, and each of its rules fails a receiver that breaks it.
+
+use std::fmt::Display;
+use std::fs;
+use std::process::Output;
+use std::time::Duration;
+
+use connector::{Access, Secrets, Settings};
+use order_service::connectors::http::Client;
+use order_service::connectors::webhook::receiver_test::{
+    Finding, OrderTemplate, RULES, ReceiverTest, Verdict,
+};
+use serde_json::json;
+use support::database::{Database, Dialect};
+use support::ports::UNREACHABLE;
+use support::process;
+use support::samples::{SECRET, Sample, SampleReceiver};
+use support::world::{TENANT, issue_api_key};
+use tempfile::NamedTempFile;
+
+const SECRET_NAME: &str = "ORDERS_SECRET_ERP";
+
+/// Only ends a request that hangs.
+const TIMEOUT: Duration = Duration::from_mins(3);
+
+/// Each rule, and what it must say about its receiver in `receivers/broken_receivers.py`.
+const FAILURES: [(&str, &str); 22] = [
+    ("new-order", "taken for one that the receiver already has"),
+    ("wrong-signature", "has got 200, and not 401"),
+    ("old-signature", "has got 200, and not 401"),
+    ("two-signatures", "'the right signature last' has failed"),
+    ("unknown-fields", "400: Unknown field."),
+    ("lookup", "The lookup of a sale must get a 200"),
+    ("missing-sale", "sale_not_found"),
+    ("report", "/sale/complete"),
+    ("repeated-order", "has become two sales"),
+    ("concurrent-orders", "has become two sales"),
+    ("repeated-payment", "Net paid is 17.85, but"),
+    ("concurrent-payments", "Net paid is 17.85, but"),
+    ("hold-until-paid", "`held` is false"),
+    ("repeated-refund", "Net paid is 23.8, but"),
+    ("cancellation", "but the sale is not"),
+    ("nothing-to-cancel", "422: There is no such sale."),
+    ("amendment", "is to ship 2 in total"),
+    ("hold", "`held` is true"),
+    ("reopening", "but the order is not"),
+    ("withdrawn-refund", "Net paid is 35.7, but"),
+    ("reversed-payment", "Net paid is 23.8, but"),
+    ("late-copy", "is to ship 2 in total"),
+];
+
+/// Tries these rules in this process, with the stored options of a connection.
+async fn findings(url: &str, options: &str, only: &[String]) -> Vec<Finding> {
+    let settings = Settings {
+        tenant_id: TENANT,
+        kind: "webhook",
+        url: Some(url),
+        secret_name: Some(SECRET_NAME),
+        options,
+        mappings: "{}",
+        allow_private: true,
+    };
+    let access = Access {
+        client: Client::new(TIMEOUT, true),
+        secrets: Secrets::from_iter([(SECRET_NAME.to_owned(), SECRET.to_owned())]),
+    };
+    #[expect(clippy::disallowed_methods, reason = "the receiver checks the time")]
+    let now = chrono::Utc::now().naive_utc();
+
+    let template = OrderTemplate::default();
+    let mut test = ReceiverTest::open(settings, &access, template, fastrand::u64(..), now)
+        .expect("the settings are valid");
+
+    let mut findings = Vec::new();
+    for rule in ReceiverTest::rules(only) {
+        findings.push(test.check(rule).await.expect("the receiver listens"));
+    }
+    findings
+}
+
+#[tokio::test]
+async fn each_rule_fails_a_receiver_that_breaks_it() {
+    let ids: Vec<&str> = RULES.iter().map(|rule| rule.id).collect();
+    assert_eq!(ids, FAILURES.map(|(id, _)| id), "each rule needs a mistake");
+
+    let receivers = SampleReceiver::start(Sample::BrokenErps);
+    let options = r#"{"unknownOutcome":"resend","accepts":"all","reportsSales":true}"#;
+
+    for (id, expected) in FAILURES {
+        let url = format!("http://{}/{id}/orders", receivers.address());
+        let findings = findings(&url, options, &[id.to_owned()]).await;
+
+        let finding = findings.last().expect("the rule was tried");
+        assert!(
+            matches!(&finding.verdict, Verdict::Failed(how) if how.contains(expected)),
+            "{finding}\n{}",
+            receivers.log()
+        );
+    }
+}
+
+#[tokio::test]
+async fn what_a_connection_has_not_opted_into_is_not_tested() {
+    let receiver = SampleReceiver::start(Sample::ErpOfVersion0_3);
+    let url = format!("http://{}/orders", receiver.address());
+
+    let findings = findings(&url, r#"{"unknownOutcome":"hold"}"#, &[]).await;
+
+    let tested: Vec<(&str, bool)> = findings
+        .iter()
+        .filter(|finding| !matches!(finding.verdict, Verdict::NotTested(_)))
+        .map(|finding| (finding.rule.id, finding.verdict == Verdict::Passed))
+        .collect();
+    assert_eq!(
+        tested,
+        [
+            ("new-order", true),
+            ("wrong-signature", true),
+            ("old-signature", true),
+            ("two-signatures", true),
+            ("unknown-fields", true),
+            ("repeated-order", true),
+            ("nothing-to-cancel", true),
+        ]
+    );
+    assert!(!receiver.log().contains("\"GET "), "{}", receiver.log());
+}
+
+#[test]
+fn the_guide_has_every_rule_and_every_section_that_a_failure_names() {
+    let guide = include_str!("../../../docs/guides/webhooks.md");
+
+    let headings = guide.lines().filter(|line| line.starts_with('#'));
+    let anchors: Vec<String> = headings
+        .map(|heading| heading.replace(['#', ':', '`', '.'], ""))
+        .map(|heading| heading.trim().to_lowercase().replace(' ', "-"))
+        .collect();
+
+    for rule in RULES {
+        assert!(guide.contains(&format!("`{}`", rule.id)), "{}", rule.id);
+        assert!(anchors.contains(&rule.section.to_owned()), "{}", rule.id);
+    }
+}
+
+fn run(database: &Database, command: &str) -> Output {
+    let arguments: Vec<&str> = command.split(' ').chain(["--tenant", TENANT]).collect();
+    let settings = [(SECRET_NAME, SECRET), ("ORDERS_ERP_ALLOW_PRIVATE", "on")];
+    process::run(database.url(), &arguments, &settings)
+}
+
+fn connect(database: &Database, address: impl Display) {
+    let command = format!(
+        "erp set --kind webhook --url http://{address}/orders --secret-env {SECRET_NAME} \
+         --unknown-outcome resend --accepts all --reports-sales"
+    );
+    let output = run(database, &command);
+    assert!(output.status.success(), "{output:?}");
+}
+
+/// Asserts the exit code of `erp test` with these options, and that it prints each of the texts.
+fn assert_prints(database: &Database, options: &str, code: i32, texts: &[&str]) {
+    let output = run(database, format!("erp test {options}").trim());
+
+    let printed = [output.stdout, output.stderr].concat();
+    let printed = String::from_utf8(printed).expect("it prints text");
+    assert_eq!(output.status.code(), Some(code), "{printed}");
+    for text in texts {
+        assert!(printed.contains(text), "no '{text}' in\n{printed}");
+    }
+}
+
+#[test]
+fn the_command_passes_the_sample_with_an_integrators_own_order() {
+    let database = Database::migrated(Dialect::Sqlite);
+    issue_api_key(&database, TENANT, "web", &["orders:write"]);
+    let receiver = SampleReceiver::start(Sample::Erp);
+    connect(&database, receiver.address());
+
+    assert_prints(&database, "", 2, &["This test creates", "add --yes"]);
+    assert_eq!(receiver.log(), "", "nothing is sent without --yes");
+
+    let order = json!({
+        "customerId": "cus_1", "currency": "CZK", "totals": {"net": "1100", "tax": "141", "gross": "1241"},
+        "items": [
+            {"kind": "shipping", "qty": 1, "total": "100", "taxes": [{"rate": "21", "amount": "21"}]},
+            {"lineId": "a", "sku": "TEA", "qty": 3, "total": "1000", "taxes": [{"rate": "12", "amount": "120"}]},
+        ],
+    });
+    let file = NamedTempFile::new().expect("a temporary file");
+    fs::write(&file, order.to_string()).expect("it is writable");
+    let options = format!("--yes --order {}", file.path().display());
+    let summary = format!("{} passed, 0 failed, 0 not tested.", RULES.len());
+    assert_prints(&database, &options, 0, &[&summary]);
+
+    let products = receiver.database().rows("SELECT DISTINCT sku FROM lines");
+    assert_eq!(products, [json!({"sku": "TEA"})]);
+    assert_eq!(database.count("orders") + database.count("outbox"), 0);
+
+    // This receiver is from before reports, so the connection promises too much.
+    let old_receiver = SampleReceiver::start(Sample::ErpOfVersion0_3);
+    connect(&database, old_receiver.address());
+    let evidence = [
+        "FAILED      report",
+        "Guide: docs/guides/webhooks.md#step-3-report-the-sale",
+        r#"{"type":"order.created","reference":"erp-test/"#,
+        "> GET /orders/erp-test%2F",
+        "< 200 {",
+        "the rule 'report' has failed",
+        "1 passed, 1 failed, 1 not tested.",
+    ];
+    assert_prints(&database, "--yes --only report,cancellation", 1, &evidence);
+
+    connect(&database, UNREACHABLE);
+    assert_prints(&database, "--yes", 2, &["could not connect"]);
+}
