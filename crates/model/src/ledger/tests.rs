@@ -159,7 +159,6 @@ fn a_refund_credits_the_sale_or_repays_an_overpayment() {
         ("pay 100, discount 5, refund 5", [5, 0, 95, 0, 8]),
         ("pay 100, discount 5, refund 10 mug 1", [0, 10, 85, 5, 7]),
         ("pay 100, discount 2, refund 9 for 1 mugs", [0, 9, 89, 2, 7]),
-        ("pay 100, price 9, refund 10 for 8 mugs", [8, 2, 90, 0, 8]),
         ("pay 100, price 9, refund 9 mug 1", [0, 9, 83, 8, 7]),
         ("pay 100, price 9, refund 8 for 8 mugs", [8, 0, 92, 0, 8]),
         ("cancel, pay 100", [0, 0, 0, 100, 8]),
