@@ -11,6 +11,7 @@ use model::body::Body;
 use model::booking::{Booking, BookingOptions, NextBooking, Obstacle, next_booking};
 use model::comparison::Comparison;
 use model::ledger::{DocumentKind, Ledger};
+use model::refund::ReturnedVia;
 use model::sale::{DocumentOrigin, ErpId, MoneyOrigin, Sale, payout_name};
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
@@ -320,6 +321,10 @@ fn advice(obstacle: &Obstacle, ledger: &Ledger, sale: &Sale) -> String {
             "It has shipped, and its sale has no invoice. Check the delivered quantities, and \
              invoice it in the ERP."
         }
+        Obstacle::DraftCreditNote if ledger.balance().is_below_credits() => {
+            "The order was reduced below its refunds, so the service cannot check its draft credit \
+             notes. Check their tax, and post them."
+        }
         // This issue is raised only if the books agree with that draft, so the draft is needed.
         Obstacle::DraftCreditNote => {
             "A credit note that staff have made or reset is still a draft. Post it."
@@ -480,6 +485,41 @@ pub enum BookkeepingProgress {
 impl BookkeepingProgress {
     /// Nothing is missing, or the service does no bookkeeping for the order.
     pub const COMPLETE: BookkeepingProgress = BookkeepingProgress::Done(Vec::new());
+
+    /// Adds a question for each refund that the `comparison` shows as not booked yet, and that the
+    /// service would pay out if it knew how the money went back.
+    ///
+    /// [`next_booking`] asks about most of those refunds. But it does not while another step is
+    /// stuck, nor if a mistaken booking of staff looks like the payout. Without a question, nobody
+    /// would ever book such a refund.
+    #[must_use]
+    pub fn with_questions(
+        self,
+        options: &BookingOptions,
+        ledger: &Ledger,
+        comparison: &Comparison,
+    ) -> BookkeepingProgress {
+        let BookkeepingProgress::Done(mut issues) = self else {
+            return self;
+        };
+
+        for refund in options.payouts.iter().filter_map(|id| ledger.refund(id)) {
+            let name = payout_name(refund);
+            let is_missing = comparison.not_booked_yet.iter().any(|one| one.name == name);
+            if !is_missing || refund.returned_via() != ReturnedVia::Unknown {
+                continue;
+            }
+
+            let code = IssueCode::RefundReturnUnknown;
+            if let Some(question) = money_issues::about_refund(code, refund, refund.moved(), ledger)
+                && !issues.iter().any(|issue| issue.is(&question))
+            {
+                issues.push(question);
+            }
+        }
+
+        BookkeepingProgress::Done(issues)
+    }
 }
 
 /// A locked order that has just been compared with its sale.

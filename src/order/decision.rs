@@ -596,7 +596,7 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
 }
 
 /// The sum of the shop's refunds that are not in the ledger, because each waits in an open issue.
-fn sum_of_unrecorded_refunds(issues: &IssueList) -> Decimal {
+pub(super) fn sum_of_unrecorded_refunds(issues: &IssueList) -> Decimal {
     IssueCode::matching(IssueCode::is_unrecorded_refund)
         .into_iter()
         .flat_map(|code| issues.open(code))
@@ -626,7 +626,7 @@ fn payment_due(ledger: &Ledger, erp: Capabilities) -> Option<Issue> {
 /// The issue of an order that may not ship because it is on hold or fully refunded. The other
 /// reasons to stop an order have their own issue, or need none.
 fn goods_stopped(issues: &IssueList, ledger: &Ledger, erp: Capabilities) -> Option<Issue> {
-    let stop = ledger.stop()?;
+    let stop = money_issues::stop_to_report(issues, ledger)?;
 
     let reason = match stop {
         Stop::OnHold => {

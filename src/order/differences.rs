@@ -6,6 +6,7 @@
 
 use model::comparison::{Comparison, Difference, DifferenceKind};
 use model::ledger::Ledger;
+use model::tolerance;
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
@@ -145,11 +146,49 @@ fn has_open_cause(
     comparison: &Comparison,
     ledger: &Ledger,
 ) -> bool {
+    let is_beyond_refunds =
+        code == IssueCode::ShortDelivery && is_shortfall_beyond_refunds(issues, comparison, ledger);
+
     issues.0.iter().any(|(cause, state)| {
+        let is_too_small =
+            is_beyond_refunds && cause.code.is_unrecorded_refund() && cause.params.amount.is_some();
+
         *state == IssueState::Open
             && explains(cause, code)
+            && !is_too_small
             && !money_issues::is_gap_beyond_stopped_payout(cause, comparison, ledger)
     })
+}
+
+/// Whether the missing goods cost more than the refunds that wait in open issues.
+///
+/// A refund of 10 was not sent. It may be for a mug that staff have therefore taken off the
+/// delivery, but it does not explain two missing mugs.
+fn is_shortfall_beyond_refunds(
+    issues: &IssueList,
+    comparison: &Comparison,
+    ledger: &Ledger,
+) -> bool {
+    let refunds = decision::sum_of_unrecorded_refunds(issues);
+    if ledger.balance().with_refund(refunds).is_fully_refunded() {
+        return false;
+    }
+
+    let order = ledger.order();
+    let price_of = |shortfall: &Difference| {
+        let mut lines = comparison.lines.iter();
+        let compared = lines.find(|line| line.name == name_of(shortfall))?;
+        let line = order.line(compared.line_id.as_deref()?)?;
+        order.price_of(line, shortfall.gap().abs())
+    };
+    let missing: Decimal = comparison
+        .differences
+        .iter()
+        .filter(|difference| difference.kind == DifferenceKind::Shortfall)
+        .filter_map(price_of)
+        .sum();
+
+    missing > refunds + tolerance::refund_of_goods(order.minor_unit())
 }
 
 /// Whether the open issue `cause` can be the reason for a difference that would be reported with

@@ -21,11 +21,18 @@ use crate::money::{Currency, exact};
 ///
 /// Such a hold stops no goods. But payment plugins set it when the customer disputes the payment,
 /// and the shop never reports how the dispute ends.
+///
+/// A reversal explains only a hold that has begun before it was recorded. A later hold may be a
+/// second dispute, so it is reported even while the goods wait for the money of the first.
 pub fn on_event(issues: &mut IssueList, event: &LedgerEvent, ledger: &Ledger) {
     const CODE: IssueCode = IssueCode::PaymentInDoubt;
 
+    let waits_for_reversed_money = ledger.stop() == Some(Stop::PaymentReversed);
     if matches!(event, LedgerEvent::PaymentReversed(..)) {
         issues.set(CODE, None);
+        if waits_for_reversed_money {
+            issues.set(IssueCode::GoodsStopped, None);
+        }
         return;
     }
 
@@ -42,7 +49,24 @@ pub fn on_event(issues: &mut IssueList, event: &LedgerEvent, ledger: &Ledger) {
     let is_reported = known.any(|(issue, _)| issue.code == IssueCode::GoodsStopped);
     if is_all_shipped && !is_reported {
         issues.raise(Issue::new(CODE));
+    } else if waits_for_reversed_money {
+        // The review that follows gives this issue its text.
+        issues.raise(Issue::new(IssueCode::GoodsStopped).subject(Stop::OnHold.as_str()));
     }
+}
+
+/// The stop that [`IssueCode::GoodsStopped`] is about. That is the order's first reason to stop,
+/// unless that reason is a reversal, and hides a reported hold which the reversal does not explain.
+pub(super) fn stop_to_report(issues: &IssueList, ledger: &Ledger) -> Option<Stop> {
+    let stop = ledger.stop()?;
+
+    let mut reported = issues.open(IssueCode::GoodsStopped);
+    let is_hold_reported = reported.any(|issue| issue.subject == Stop::OnHold.as_str());
+    if stop == Stop::PaymentReversed && is_hold_reported && may_be_disputed(ledger) {
+        return Some(Stop::OnHold);
+    }
+
+    Some(stop)
 }
 
 /// Gives the issue of a paid order the `detail`, followed by the offer to record a reversal. The

@@ -84,6 +84,13 @@ fn follow_text(world: &mut World, issue: &Issue) {
     let amount = amount.map_or(0, |amount| whole(amount.parse().unwrap()));
 
     match issue.code {
+        IssueCode::RefundDeleted if issue.text().contains("Collect the unpaid rest") => {
+            enter_by_hand(world, issue);
+            let unpaid = whole(world.service.ledger.balance().unpaid().unwrap());
+            if unpaid > 0 {
+                world.record_transfer(unpaid);
+            }
+        }
         code if is_by_hand(code) => enter_by_hand(world, issue),
         IssueCode::PaidNotRefunded => refund(world, amount),
         IssueCode::PaymentDue | IssueCode::PaymentReversed => world.record_transfer(amount),

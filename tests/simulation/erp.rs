@@ -76,6 +76,8 @@ pub struct Past {
     /// By how much the messages that a restore has lost had changed the net sale. The next
     /// amendment makes up for them.
     pub lost_change: i64,
+    /// By how much those messages had changed the tax.
+    pub lost_tax: Tax,
     /// The pieces that had left before a restore.
     pub shipped: Pieces,
     /// The pieces that had come back before a restore.
@@ -178,6 +180,12 @@ impl ErpSale {
     pub fn net_as_sent(&self) -> i64 {
         let credited: i64 = self.credits.iter().map(|credit| credit.amount).sum();
         self.price - credited + self.past.lost_change
+    }
+
+    /// The tax of [`ErpSale::net_as_sent`].
+    fn tax_as_sent(&self) -> Tax {
+        let credited: Tax = self.credits.iter().map(|credit| credit.tax).sum();
+        self.tax_of_lines_as_sent() - credited + self.past.lost_tax
     }
 
     pub fn shipped(&self, product: Product) -> i64 {

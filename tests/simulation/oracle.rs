@@ -107,10 +107,9 @@ impl Difference {
             // The questions.
             C::RefundReturnUnknown => &[D::UnreturnedRefund, D::NetPaid],
             C::RefundNotReturned => &[D::UnreturnedRefund],
-            // This one leaves open what the customer owes, so it stands in for `PaymentReversed`.
+            // This one leaves open what the customer owes.
             C::RefundMayBeReversal => &[
                 D::UnreturnedRefund,
-                D::UnrecordedChargeback,
                 D::NetPaid,
                 D::NetSale,
                 D::TooFewGoods,
@@ -156,8 +155,9 @@ impl Difference {
                 D::TooManyGoods,
             ],
             // A full refund would have stopped the goods. Staff are asked to change the books, so
-            // their edits are judged only afterwards.
+            // their edits are judged only afterwards. The refund's money is left to them, too.
             C::RefundNotSent => &[
+                D::UnreturnedRefund,
                 D::NetSale,
                 D::EditedBooks,
                 D::NetPaid,
@@ -229,7 +229,13 @@ fn shop_to_judge(world: &World) -> Cow<'_, Shop> {
         chargebacks -= shop.charged_back;
     }
 
+    // While staff have yet to enter a change, the ERP's net sale is out of date. The true one is at
+    // most the total, and is judged after their work.
+    let awaits_change = [IssueCode::ChangeRejected, IssueCode::RefundDeleted];
+    let is_out_of_date = world.service.issues.has_open(&awaits_change);
+
     let net_sale = match &world.sale {
+        Some(sale) if !sale.is_cancelled && is_out_of_date => shop.total(),
         Some(sale) if !sale.is_cancelled || shop.is_active() || goods::has_any(sale) => {
             sale.net_as_sent().max(0)
         }
@@ -380,17 +386,29 @@ fn is_false_alarm(
             world.unrecorded_chargeback.is_none() && money::is_right(world, sale)
         }
         IssueCode::PayoutStopped => {
-            money::is_right(world, sale) && !money::has_unassigned_payout(sale)
+            money::is_right(world, sale)
+                && !money::has_unassigned_payout(sale)
+                && !money::lacks_payout(world, sale)
         }
         IssueCode::ShipmentMissing => sale.lost_pieces() == [0, 0],
         IssueCode::InvoiceMissing => {
-            // A new invoice with a wrong total does not replace the lost one.
+            // A new invoice with a wrong total does not replace the lost one. Nor does one that has
+            // neither the lost total nor the whole sale.
+            let has_other_part =
+                sale.books.invoiced() != sale.past.invoiced && sale.to_invoice() > 0;
             let is_wrongly_replaced = sale.past.invoiced > 0
                 && sale.past.is_invoiced_anew
-                && found.contains(&Difference::EditedBooks);
+                && (found.contains(&Difference::EditedBooks) || has_other_part);
             !sale.has_lost_invoice() && !is_wrongly_replaced
         }
-        IssueCode::InvoicingIncomplete => is_all_posted(sale) && !money::lacks_matching(world),
+        IssueCode::InvoicingIncomplete => is_all_posted(sale) && !sale.books.has_items_to_match(),
+
+        // The goods have to wait for that answer, whatever it is going to be.
+        IssueCode::DeliveryDiffers
+            if open.contains(&IssueCode::RefundMayBeReversal) && sale.ready() != [0, 0] =>
+        {
+            false
+        }
 
         // After a reduction the oracle cannot tell which of a refund's quantities count. And goods
         // have come back even if a restore has lost their return.

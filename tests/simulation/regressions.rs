@@ -148,6 +148,143 @@ fn world_after(setup: Setup, events: &[Event]) -> World {
 }
 
 #[test]
+fn a_lost_parcel_is_reported_although_the_shop_has_removed_its_line() {
+    use Event::{RefundAmount, RestoreBackup, ShipPiece};
+
+    let setup = Setup {
+        method: Method::CashOnDelivery,
+        ordered: [1, 1],
+        ..BY_CARD
+    };
+    let events = [
+        ShipPiece(1),
+        RestoreBackup(1),
+        Edit(1, -1),
+        RefundAmount(20),
+    ];
+
+    let sale = world_after(setup, &events).sale.unwrap();
+    assert_eq!((sale.shipped(1), sale.kept(1)), (1, 0));
+}
+
+#[test]
+fn a_refund_that_was_not_sent_does_not_hide_missing_goods_that_cost_more() {
+    let setup = Setup {
+        method: Method::CashOnDelivery,
+        ordered: [2, 0],
+        ..BY_CARD
+    };
+    let steps = [
+        Step::plain(Event::RefundTax),
+        Step::plain(Event::RefundAmount(10)),
+        with(Event::RefundAmount(10), Webhook::Late),
+        Step::plain(Edit(0, -1)),
+        Step::plain(Edit(0, 1)),
+        Step::plain(Event::EditInErp(ErpEdit::DropDelivery)),
+    ];
+    assert_properties_hold(setup, &steps);
+}
+
+#[test]
+fn a_refund_that_notes_a_chargeback_is_recorded_although_a_reduction_overtakes_it() {
+    let full_refund = Event::RefundByHand(EVERYTHING, ManualReturn::NotAtAll);
+    let steps = [
+        Step::plain(Event::Chargeback(EVERYTHING, Dispute::OnHold)),
+        with(full_refund, Webhook::Lost),
+        with(Reopen, Webhook::Late),
+        Step::plain(Edit(1, -2)),
+    ];
+    assert_properties_hold(BY_CARD, &steps);
+}
+
+#[test]
+fn what_a_refund_pays_above_a_lowered_price_counts_for_a_return() {
+    let setup = Setup {
+        method: Method::CashOnDelivery,
+        ordered: [1, 1],
+        has_clerk: false,
+        ..BY_CARD
+    };
+    let events = [
+        ShipAll,
+        Event::Return(1),
+        Event::RefundAmount(17),
+        RefundPiece(0),
+        Event::ChangePrice(0, -3),
+    ];
+
+    let world = world_after(setup, &events);
+    assert!(!world.service.ledger.has_outstanding_return());
+}
+
+#[test]
+fn drafts_from_a_backup_are_posted_if_together_they_are_right_for_the_reduced_order() {
+    let setup = Setup {
+        method: Method::CashOnDelivery,
+        ordered: [1, 1],
+        invoice: Some(InvoiceWhen::Paid),
+        has_clerk: false,
+        ..BY_CARD
+    };
+    let steps = [
+        Step::plain(Event::RefundByHand(10, ManualReturn::Bank)),
+        with(RefundPiece(1), Webhook::Lost),
+        Step::plain(Event::EditInErp(ErpEdit::DeleteCreditNote)),
+        Step::plain(Pay),
+        Step::plain(Event::EditInErp(ErpEdit::RemovePiece(0))),
+        with(Event::Hold, Webhook::Lost),
+        Step::plain(Edit(0, -1)),
+        Step::plain(Event::RestoreBackup(1)),
+    ];
+    assert_properties_hold(setup, &steps);
+}
+
+#[test]
+fn a_matching_that_a_restore_has_undone_is_left_to_staff() {
+    let events = [
+        Edit(0, -2),
+        Event::Invoice,
+        Event::RefundByHand(10, ManualReturn::Bank),
+        Event::RestoreBackup(1),
+    ];
+    let setup = Setup {
+        ordered: [3, 0],
+        ..BY_CARD
+    };
+    assert_properties_hold(setup, &events.map(Step::plain));
+}
+
+#[test]
+fn goods_that_staff_release_before_the_answer_about_a_chargeback_are_reported() {
+    let events = [
+        Event::RefundByHand(10, ManualReturn::NotAtAll),
+        Event::Chargeback(10, Dispute::Recorded),
+        Event::EditInErp(ErpEdit::Confirm),
+    ];
+    assert_properties_hold(BY_CARD, &events.map(Step::plain));
+}
+
+#[test]
+fn an_invoice_for_another_part_of_the_sale_does_not_replace_a_lost_one() {
+    let setup = Setup {
+        method: Method::CashOnDelivery,
+        ..BY_CARD
+    };
+    let steps = [
+        Step::plain(Event::Invoice),
+        Step::plain(Event::RestoreBackup(1)),
+        Step::plain(Edit(0, 1)),
+        Step::plain(RefundPiece(1)),
+        Step::plain(Event::Invoice),
+        Step {
+            erp_lags: true,
+            ..Step::plain(Edit(1, 2))
+        },
+    ];
+    assert_properties_hold(setup, &steps);
+}
+
+#[test]
 fn the_third_mug_ships_only_if_the_refund_was_for_a_broken_one() {
     for erp_amends in [true, false] {
         let setup = Setup {
@@ -376,6 +513,157 @@ fn the_tax_of_a_cancelled_order_is_compared_although_it_is_reduced_below_its_cre
         ..BY_CARD
     };
     assert_properties_hold(setup, &events.map(Step::plain));
+}
+
+/// Plays the events without any disturbance, on an order that is invoiced when it is paid.
+fn assert_hold_when_invoiced(ordered: [i64; 2], events: &[Event]) {
+    let setup = Setup {
+        ordered,
+        invoice: Some(InvoiceWhen::Paid),
+        ..BY_CARD
+    };
+    world_after(setup, events);
+}
+
+#[test]
+fn no_coincidence_of_sums_hides_a_manual_refund() {
+    use Accuracy::{Right, Twice};
+    use Direction::{Incoming, Outgoing};
+    use Event::{BookMoney, RefundAmount};
+    const MANUAL: Event = Event::RefundByHand(10, ManualReturn::Dashboard);
+    const CHARGEBACK: Event = Event::Chargeback(10, Dispute::Recorded);
+
+    #[rustfmt::skip]
+    let rows: [&[Event]; 2] = [
+        // The payout of the deleted refund looks like the chargeback.
+        &[RefundPiece(0), DeleteRefund, MANUAL, CHARGEBACK],
+        // Three mistakes of staff cancel each other out.
+        &[
+            RefundAmount(20),
+            BookMoney(Outgoing, Link::NamesMovement, Twice),
+            BookMoney(Incoming, Link::Unnamed, Twice),
+            MANUAL,
+            BookMoney(Outgoing, Link::Unnamed, Twice),
+        ],
+    ];
+    for events in rows {
+        assert_hold_when_invoiced([1, 1], events);
+    }
+
+    // The refund is booked, and a second payment makes it look as if it were not.
+    let events = [
+        BookMoney(Incoming, Link::Matched, Twice),
+        Event::RefundByHand(EVERYTHING, ManualReturn::Dashboard),
+        BookMoney(Outgoing, Link::NamesMovement, Right),
+    ];
+    world_after(BY_CARD, &events);
+}
+
+#[test]
+fn a_step_that_is_stuck_does_not_end_the_question_about_a_manual_refund() {
+    let setup = Setup {
+        ordered: [1, 1],
+        invoice: Some(InvoiceWhen::Shipped),
+        ..BY_CARD
+    };
+    let steps = [
+        Step::plain(Event::RefundByHand(10, ManualReturn::Dashboard)),
+        Step::plain(Event::Invoice),
+        Step {
+            erp_lags: true,
+            ..Step::plain(Event::Invoice)
+        },
+        Step::plain(Reopen),
+        Step::plain(Event::RestoreBackup(2)),
+    ];
+    assert_properties_hold(setup, &steps);
+}
+
+#[test]
+fn a_won_dispute_does_not_explain_the_hold_of_a_second_one() {
+    const FIRST: Event = Event::Chargeback(10, Dispute::Recorded);
+    const SECOND: Event = Event::Chargeback(EVERYTHING, Dispute::OnHold);
+    const DROP: Event = Event::EditInErp(ErpEdit::DropDelivery);
+
+    for [earlier, later] in [[SECOND, Edit(0, 1)], [Edit(0, 1), SECOND]] {
+        let world = world_after(BY_CARD, &[FIRST, Event::WinDispute, DROP, earlier, later]);
+        assert_eq!(world.service.ledger.reversals().len(), 2);
+    }
+}
+
+#[test]
+fn the_rest_is_collected_if_an_unsent_refund_from_before_the_payment_is_deleted() {
+    let setup = Setup {
+        method: Method::CashOnDelivery,
+        ordered: [2, 0],
+        ..BY_CARD
+    };
+    let steps = [
+        with(RefundRest, Webhook::Lost),
+        with(Reopen, Webhook::Late),
+        Step::plain(Event::Discount(Discount::Coupon)),
+        Step::plain(Edit(0, 1)),
+        Step::plain(Pay),
+        Step::plain(DeleteRefund),
+    ];
+    assert_properties_hold(setup, &steps);
+}
+
+#[test]
+fn discounts_on_refunded_goods_credit_no_more_than_was_invoiced() {
+    let events = [
+        RefundPiece(1),
+        RefundPiece(1),
+        RefundPiece(0),
+        Event::Discount(Discount::NegativeFee),
+        Event::Discount(Discount::Coupon),
+    ];
+    assert_hold_when_invoiced([1, 2], &events);
+}
+
+#[test]
+fn the_oracle_expects_no_figure_that_the_service_or_the_erp_cannot_know_yet() {
+    const DISPUTE: Event = Event::Chargeback(10, Dispute::OnHold);
+    let book = |accuracy| Event::BookMoney(Direction::Outgoing, Link::Unnamed, accuracy);
+
+    // The amount of a chargeback that is not recorded.
+    let booked_twice = [DISPUTE, book(Accuracy::Right), book(Accuracy::Twice)];
+    world_after(BY_CARD, &booked_twice);
+
+    // The total of an edit that waits for staff.
+    let setup = Setup {
+        erp_amends: false,
+        ..BY_CARD
+    };
+    let events = [
+        Event::RefundByHand(10, ManualReturn::NotAtAll),
+        DISPUTE,
+        Event::WinDispute,
+        Edit(0, 2),
+        Event::Answer,
+    ];
+    world_after(setup, &events);
+
+    // The credit of a refund whose deletion waits for staff.
+    let events = [
+        Event::RefundByHand(3, ManualReturn::NotAtAll),
+        Event::Chargeback(10, Dispute::Recorded),
+        RefundRest,
+        DeleteRefund,
+        Event::Answer,
+    ];
+    world_after(setup, &events);
+}
+
+#[test]
+fn a_missing_payout_is_reported_although_a_partly_matched_payment_evens_the_sum_out() {
+    let events = [
+        Event::RefundAmount(30),
+        Event::EnterPaymentAgain(Link::Matched),
+        DeleteRefund,
+        RefundRest,
+    ];
+    assert_hold_when_invoiced([3, 1], &events);
 }
 
 #[test]

@@ -129,7 +129,8 @@ pub enum Obstacle {
     PartlyInvoiced,
     /// The order has shipped, and the service cannot invoice it.
     NotInvoiced,
-    /// A credit note that staff have made or reset is still a draft.
+    /// A credit note is still a draft. Staff have made or reset it, or the order is reduced below
+    /// its credits.
     DraftCreditNote,
     /// Staff may have paid out this part of a refund already.
     PossiblyPaidOut {

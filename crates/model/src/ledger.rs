@@ -184,6 +184,18 @@ impl Ledger {
             .sum()
     }
 
+    /// The credit that can be for returned pieces which no refund names: all that the refunds
+    /// credit beyond the present price of the pieces that they do name.
+    #[must_use]
+    pub fn credit_for_unnamed_returns(&self) -> Decimal {
+        let refunds = self.refunds.iter();
+        let above_prices: Decimal = refunds
+            .map(|entry| entry.credit_above_prices(&self.order))
+            .sum();
+
+        self.credit_without_goods() + above_prices
+    }
+
     /// Counts a shipment that a planner is about to record, so that the planner's next steps see
     /// its goods. Unlike [`LedgerEvent::Shipped`], this leaves the fulfilment as it is.
     pub fn assume_shipment(&mut self, shipment: Shipment) {

@@ -320,7 +320,7 @@ impl Ours {
                 // Any dead letter but that of the bookkeeping keeps the bookkeeping waiting.
                 lacks_only_mail =
                     progress != BookkeepingProgress::Waiting && compared.lacks_only_mail(&options);
-                progress
+                progress.with_questions(&options, ledger, comparison)
             }
         };
 

@@ -248,6 +248,12 @@ impl Books {
             .collect()
     }
 
+    /// Whether items are open on both sides of the customer's account.
+    pub fn has_items_to_match(&self) -> bool {
+        let open = self.open_items();
+        open.iter().any(|(_, amount)| *amount > 0) && open.iter().any(|(_, amount)| *amount < 0)
+    }
+
     /// Sets these items off against each other.
     pub fn match_all(&mut self, ids: &[Id]) {
         for &id in ids {

@@ -82,6 +82,7 @@ impl ErpSale {
         self.write_lines(ledger.order());
         self.credits = Credit::all(ledger);
         self.past.lost_change = 0;
+        self.past.lost_tax = Tax::default();
 
         self.plan_delivery();
         self.plan_credit_notes();
@@ -184,12 +185,8 @@ impl ErpSale {
 
         if draft.origin == DocumentOrigin::Sale {
             let lines = self.tax_of_lines_as_sent();
-            let credited: Tax = self.credits.iter().map(|credit| credit.tax).sum();
-
-            // The tax of credits that a restore has lost is unknown here. The final documents show it.
-            let has_changed_tax = self.past.lost_change == 0
-                && !self.tax().is_near(lines, CENTS)
-                && !self.books.tax().is_near(lines - credited, CENTS);
+            let has_changed_tax = !self.tax().is_near(lines, CENTS)
+                && !self.books.tax().is_near(self.tax_as_sent(), CENTS);
 
             // A backup can bring back the draft credit note of a refund that has since been deleted.
             let without_draft_notes = self.books.sum_of(|one| one.is_posted() || one.total > 0);

@@ -301,6 +301,7 @@ impl ErpSale {
 impl ErpSale {
     pub fn restore(&mut self, backup: &ErpSale) {
         let net_as_sent = self.net_as_sent();
+        let tax_as_sent = self.tax_as_sent();
         let mut past = std::mem::take(&mut self.past);
         past.was_restored = true;
         past.is_invoiced_anew &= backup.books.invoiced() == self.books.invoiced();
@@ -315,6 +316,9 @@ impl ErpSale {
             ..backup.clone()
         };
         self.past.lost_change += net_as_sent - self.net_as_sent();
+
+        let lost_tax = tax_as_sent - self.tax_as_sent();
+        self.past.lost_tax += lost_tax;
     }
 
     /// Marks the goods of lost shipments as shipped, without sending them.

@@ -264,7 +264,9 @@ impl Service {
         let progress = if has_order_changed {
             BookkeepingProgress::Waiting
         } else {
-            self.queue_bookkeeping(sale, &comparison)
+            let options = self.booking_options(sale, Some(&comparison));
+            let progress = self.queue_bookkeeping(sale, &comparison);
+            progress.with_questions(&options, &self.ledger, &comparison)
         };
 
         differences::review(

@@ -44,14 +44,17 @@ fn is_right_without(
         right_sums.extend(without);
     }
 
-    right_sums.contains(&net_paid(sale, &movements))
+    right_sums.contains(&net_paid(world, sale))
 }
 
 /// The ERP's money for the sale. What nothing ties to the sale counts only if it has the amount of
-/// one of the shop's `movements`. Any other amount may be for anything that this customer buys.
-fn net_paid(sale: &ErpSale, movements: &[Movement]) -> i64 {
-    let mut sum = 0;
+/// one of the shop's movements. Any other amount may be for anything that this customer buys.
+fn net_paid(world: &World, sale: &ErpSale) -> i64 {
+    // Nobody knows the amount of a chargeback before it is recorded.
+    let mut movements = world.movements();
+    movements.retain(|movement| world.unrecorded_chargeback.as_ref() != Some(movement));
 
+    let mut sum = 0;
     for booking in sale.books.posted_money() {
         sum += sale.books.assigned(booking);
 
@@ -132,6 +135,25 @@ pub fn is_paid_out_twice(world: &World, sale: &ErpSale) -> bool {
     false
 }
 
+/// Whether the ERP has less in real payouts than the service is to book. Net paid can be right all
+/// the same, if a repeated booking or the unmatched rest of a payment happens to fill the gap.
+pub fn lacks_payout(world: &World, sale: &ErpSale) -> bool {
+    let mut lacking = 0;
+
+    for movement in world.movements() {
+        if movement.amount < 0 && is_for_service(world, sale, &movement) {
+            lacking -= movement.amount;
+        }
+    }
+    for booking in sale.books.posted_money() {
+        if booking.amount < 0 && booking.stands_for.is_some() {
+            lacking += booking.amount;
+        }
+    }
+
+    lacking > 0
+}
+
 pub fn has_unassigned_payout(sale: &ErpSale) -> bool {
     let mut bookings = sale.books.posted_money();
     bookings.any(|booking| sale.books.unassigned(booking) < 0)
@@ -148,6 +170,5 @@ pub fn lacks_matching(world: &World) -> bool {
         return false;
     }
 
-    let open = sale.books.open_items();
-    open.iter().any(|(_, amount)| *amount > 0) && open.iter().any(|(_, amount)| *amount < 0)
+    sale.books.has_items_to_match()
 }

@@ -11,7 +11,7 @@ use crate::ledger::{DocumentKind, Ledger};
 use crate::sale::{
     DocumentOrigin, DocumentStatus, SaleBooks, SaleDocument, SaleStatus, Undelivered,
 };
-use crate::tolerance;
+use crate::{tax, tolerance};
 
 /// An order beside the documents of its sale.
 pub(super) struct Invoicing<'a> {
@@ -218,6 +218,10 @@ impl<'a> Invoicing<'a> {
 
     /// Posts the oldest credit note that is due and passes the check.
     fn step_for_credit_note(&self) -> Option<Booking> {
+        if self.is_tax_of_credits_unknown() {
+            return None;
+        }
+
         let note = self
             .due_credit_notes()
             .find(|note| self.check(note) == Finding::Proven)?;
@@ -236,6 +240,14 @@ impl<'a> Invoicing<'a> {
             document: note.id.clone(),
             book_on,
         })
+    }
+
+    /// Whether the order has tax, and no credit note can be proven to take the right part of it back.
+    ///
+    /// An unpaid order is credited with 20 and 30, and then reduced to 40. No line says what tax
+    /// those 50 have, so both credit notes are left to staff.
+    fn is_tax_of_credits_unknown(&self) -> bool {
+        self.ledger.balance().is_below_credits() && tax::of_order(self.ledger.order()).is_some()
     }
 
     /// Our draft credit notes that the posted invoices still cover, oldest first.
@@ -283,6 +295,10 @@ impl<'a> Invoicing<'a> {
     pub(super) fn obstacle(&self) -> Option<Obstacle> {
         if let Some(unproven) = self.unproven_draft() {
             return Some(unproven);
+        }
+
+        if self.is_tax_of_credits_unknown() && self.due_credit_notes().next().is_some() {
+            return Some(Obstacle::DraftCreditNote);
         }
 
         // Nothing else is missing until the service should have invoiced the order.

@@ -57,24 +57,33 @@ pub(super) fn missing(
     refunds.sort_by_key(|refund| !has_booking_of_same_amount(refund, ledger, money));
 
     // Staff can return two refunds with one booking that names only the first.
-    let mut paid_out_for_any_refund = paid_out_without_refund(ledger, money);
+    let mut paid_out_for_any_refund = paid_out_by_staff_without_refund(ledger, money);
     for refund in &refunds {
         let beyond_refund = paid_out_for(refund, money) - refund.moved();
         paid_out_for_any_refund += beyond_refund.max(Decimal::ZERO);
     }
 
+    let mut paid_out_for_deleted = paid_out_for_deleted_refunds(ledger, money);
     let mut missing = Vec::new();
     for refund in refunds {
+        let our_id = id_if_ours(refund, money, refund_ids);
         let mut unpaid = (refund.moved() - paid_out_for(refund, money)).max(Decimal::ZERO);
 
         let covered = unpaid.min(paid_out_for_any_refund);
         paid_out_for_any_refund -= covered;
         unpaid -= covered;
 
+        // Our payout of a deleted refund has left the payment's journal. It can stand for a later
+        // payout of ours, but not for money that has gone back by bank, or may have.
+        if our_id.is_some() {
+            let covered = unpaid.min(paid_out_for_deleted);
+            paid_out_for_deleted -= covered;
+            unpaid -= covered;
+        }
+
         missing.extend(question_about(refund, unpaid, refund_ids).map(Err));
         missing.extend(payout_in_wrong_journal(refund, ledger, money).map(Err));
 
-        let our_id = id_if_ours(refund, money, refund_ids);
         for journal in &mut journals {
             let amount = unpaid.min(journal.left);
             if amount <= Decimal::ZERO || has_our_payout(refund, journal.id, money) {
@@ -280,26 +289,30 @@ fn has_our_payout(refund: &RefundEntry, journal: &ErpId, money: &SaleMoney) -> b
     })
 }
 
-/// What has gone back to the customer without naming one of the order's refunds, as an amount above
-/// zero. That is money that staff have paid out, and the payouts of refunds that are deleted.
+/// What the service has paid out for refunds that the shop has since deleted, as an amount above
+/// zero.
+fn paid_out_for_deleted_refunds(ledger: &Ledger, money: &SaleMoney) -> Decimal {
+    let payouts = money.posted().filter(|booking| {
+        let names_refund = ledger.refunds().iter().any(|one| booking.is_payout_of(one));
+        !booking.is_by_staff() && !names_refund && booking.amount < Decimal::ZERO
+    });
+    -payouts.map(|payout| payout.amount).sum::<Decimal>()
+}
+
+/// What staff have paid out without naming one of the order's refunds, as an amount above zero.
 ///
 /// Staff also move a payment of 100 to another customer by booking 100 out and 100 in. The sale has
 /// then received 100 more than was paid. Such a pair has returned nothing, and is left out.
 ///
 /// On one customer's account, the same pair can be a payment that was entered twice, and the payout
 /// of a refund of 100. It then counts as that payout, and the comparison reports the second payment.
-fn paid_out_without_refund(ledger: &Ledger, money: &SaleMoney) -> Decimal {
-    let (incoming, outgoing): (Vec<&MoneyBooking>, Vec<&MoneyBooking>) = money
+fn paid_out_by_staff_without_refund(ledger: &Ledger, money: &SaleMoney) -> Decimal {
+    let (mut incoming, outgoing): (Vec<&MoneyBooking>, Vec<&MoneyBooking>) = money
         .posted()
-        .filter(|booking| !is_rounding(booking, ledger))
+        .filter(|booking| booking.is_by_staff() && !is_rounding(booking, ledger))
         .partition(|booking| booking.amount > Decimal::ZERO);
 
     let mut surplus = received_beyond_paid(ledger, money);
-    let mut entered_by_staff: Vec<&MoneyBooking> = incoming
-        .into_iter()
-        .filter(|booking| booking.is_by_staff())
-        .collect();
-
     let mut paid_out = Decimal::ZERO;
     for booking in outgoing {
         let mut refunds = ledger.refunds().iter();
@@ -309,13 +322,13 @@ fn paid_out_without_refund(ledger: &Ledger, money: &SaleMoney) -> Decimal {
 
         let amount = -booking.amount;
         let may_be_payout = has_unpaid_refund_of(amount, ledger, money);
-        let other_half = entered_by_staff.iter().position(|entered| {
+        let other_half = incoming.iter().position(|entered| {
             let moves_to_other_customer = entered.customer != booking.customer;
             entered.amount == amount && (moves_to_other_customer || !may_be_payout)
         });
         match other_half {
-            Some(place) if booking.is_by_staff() && amount <= surplus => {
-                entered_by_staff.remove(place);
+            Some(place) if amount <= surplus => {
+                incoming.remove(place);
                 surplus -= amount;
             }
             _ => paid_out += amount,

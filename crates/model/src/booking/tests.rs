@@ -356,6 +356,8 @@ fn our_payout_of_a_refund_that_went_by_bank_must_be_taken_back() {
         (CORRECTED, "payment 100, payout 30 cancelled", ""),
         (CORRECTED, "payment 100, payout 30, staff 30, staff -30 in=bank", ""),
         (CORRECTED, "payment 100, staff -30 in=bank", ""),
+        // A webhook ERP chooses the journal itself, and reports none.
+        (CORRECTED, "payment 100 in=, payout 30 in=", ""),
     ]);
 }
 
@@ -392,6 +394,9 @@ fn a_refund_that_replaces_a_deleted_one_is_paid_out_only_for_the_rest() {
     check(only_payouts, &[
         ("pay 100, refund 10, delete 10, refund 30", "payment 100, payout 10", "20 from card to anna"),
         ("pay 100, refund 30, delete 30, refund 10", "payment 100, payout 30", ""),
+        // The old payout stands for no money that has gone another way, or may have.
+        ("pay 100, refund 30, delete 30, refund 10, via 10 unknown", "payment 100, payout 30", "ask about 10"),
+        ("pay 100, refund 30, delete 30, refund 10, via 10 bank, refund 40", "payment 100, payout 30", "10 from card to anna"),
     ]);
 }
 

@@ -1,5 +1,7 @@
 //! Compares the goods of an order with those of its sale, line by line and in the order's units.
 
+use std::collections::BTreeMap;
+
 use rust_decimal::Decimal;
 
 use super::{ComparedLine, Difference, DifferenceKind};
@@ -167,6 +169,7 @@ impl<'a> GoodsComparison<'a> {
                 None => intact_lines.push(line),
             }
         }
+        differences.extend(self.lost_pieces_of_removed_lines());
         if differences.is_empty()
             && let Some(lost) = self.lost_shipment_without_items()
         {
@@ -242,6 +245,48 @@ impl<'a> GoodsComparison<'a> {
             line.ours.shipped,
             shipped_by_erp,
         ))
+    }
+
+    /// The differences for lines that the shop has removed after they had shipped, and of which the
+    /// ERP shows no shipment.
+    ///
+    /// A book has shipped, the ERP loses that parcel, and the shop takes the book off the order.
+    /// Both sides now have no book, but the customer has one. The unit of a removed line is
+    /// unknown, so only the loss of all its pieces can be seen.
+    fn lost_pieces_of_removed_lines(&self) -> Vec<Difference> {
+        if !self.has_all_movements() || self.sale.lacks(Unreported::Lines) {
+            return Vec::new();
+        }
+
+        let mut removed: BTreeMap<&str, Decimal> = BTreeMap::new();
+        for item in self.ledger.shipments().iter().flat_map(|one| &one.items) {
+            if self.ledger.order().line(&item.line_id).is_none() {
+                *removed.entry(item.line_id.as_str()).or_default() += item.qty;
+            }
+        }
+
+        let mut differences = Vec::new();
+        for (line_id, shipped) in removed {
+            // An ERP need not report a line that is no longer sold.
+            let mut sold_lines = self.sale.lines.iter().flatten();
+            let Some(sold) = sold_lines.find(|sold| sold.line_id.as_deref() == Some(line_id))
+            else {
+                continue;
+            };
+            if sold.is_service || !sold.shipped.is_empty() {
+                continue;
+            }
+
+            let name = sold.name.as_deref().or(sold.sku.as_deref());
+            differences.push(Difference::between(
+                DifferenceKind::LostShipment,
+                name.or(Some(line_id)),
+                shipped,
+                Decimal::ZERO,
+            ));
+        }
+
+        differences
     }
 
     /// The difference for a recorded shipment that lists no lines, like those of an order without

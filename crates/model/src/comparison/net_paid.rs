@@ -39,8 +39,9 @@ pub(super) struct Movement {
     pub(super) amount: Decimal,
     /// Whether the ERP must have it by now. Otherwise staff book it when they get to it.
     pub(super) is_due: bool,
-    /// Whether it is a reversal that the ERP has under its name, so that it cannot be missing.
-    is_listed_reversal: bool,
+    /// Whether it is a refund or a reversal that the ERP has under its name, so that it cannot be
+    /// missing.
+    is_booked_by_name: bool,
 }
 
 /// Lists an order's payments, refunds and reversals, and says which the ERP must have by now.
@@ -66,7 +67,7 @@ pub(super) fn movements(
             name: payment.name.clone(),
             amount: payment.amount,
             is_due,
-            is_listed_reversal: false,
+            is_booked_by_name: false,
         });
     }
     let service_books_payments = movements.iter().any(|payment| payment.is_due)
@@ -79,7 +80,7 @@ pub(super) fn movements(
             name: BOOKED_BY_HAND.to_owned(),
             amount: paid_by_hand,
             is_due: false,
-            is_listed_reversal: false,
+            is_booked_by_name: false,
         });
     }
 
@@ -102,7 +103,7 @@ pub(super) fn movements(
             name,
             amount: -refund.moved(),
             is_due: was_booked || (is_ours_to_pay && service_books_payments),
-            is_listed_reversal: false,
+            is_booked_by_name: money.posted().any(|booking| booking.is_payout_of(refund)),
         });
     }
 
@@ -115,7 +116,7 @@ pub(super) fn movements(
             name,
             amount: -entry.reversal.amount,
             is_due: false,
-            is_listed_reversal: money.posted().any(|booking| booking.origin == named),
+            is_booked_by_name: money.posted().any(|booking| booking.origin == named),
         });
     }
 
@@ -159,8 +160,9 @@ pub(super) fn not_booked_yet(
     let mut left_to_staff: Vec<&Movement> = movements.iter().filter(|one| !one.is_due).collect();
 
     // A payment of 70 is booked twice, and its chargeback once. The sum is then that of a chargeback
-    // which is not booked yet, and only the chargeback's name shows that it is.
-    left_to_staff.retain(|movement| !movement.is_listed_reversal);
+    // which is not booked yet, and only the chargeback's name shows that it is. The same holds for
+    // a refund.
+    left_to_staff.retain(|movement| !movement.is_booked_by_name);
 
     // Staff book a payment of 100, and later its chargeback. The sum is then that of a payment
     // which is not booked yet. But if the ERP has received all that was paid, no payment is missing.

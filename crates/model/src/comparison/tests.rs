@@ -175,6 +175,8 @@ fn what_staff_have_to_book_may_be_missing_but_not_wrong() {
         (TWO_REFUNDS, "total 60, payment 100, staff -10", "not yet -30"),
         (TWO_REFUNDS, "total 60, payment 100, staff -15, staff -25", ""),
         (TWO_REFUNDS, "total 60, payment 100, staff -15", "net_paid 25"),
+        // The refund is booked under its name, so it does not explain the second payment.
+        ("pay 100, cancel, refund 100", "cancelled, payment 100, staff 100, staff -100 for=100", "net_paid 100"),
     ]);
 }
 
@@ -375,6 +377,9 @@ fn a_recorded_shipment_must_be_in_the_erp() {
         ("ship 5", "open 0", "lost_shipment -5"),
         ("ship 8, cancel", "", "active_sale 0, lost_shipment -8, net_sale 100"),
         ("ship 8", "service", ""),
+        // The shop has since removed the line.
+        ("ship 8, edit 0 1", "open 0, total 20", "lost_shipment -8"),
+        ("ship 8, edit 0 1", "shipment 8, returned 8, total 20", ""),
     ]);
 }
 

@@ -114,6 +114,14 @@ impl Balance {
         credited > Decimal::ZERO && credited >= total
     }
 
+    /// Whether an edit has reduced an active order below its credits, so that its net sale is
+    /// negative.
+    #[must_use]
+    pub fn is_below_credits(&self) -> bool {
+        self.net_sale()
+            .is_some_and(|net_sale| net_sale < Decimal::ZERO)
+    }
+
     /// Whether there is a payment, and nothing is left to pay. If the order has no total, any
     /// payment is enough that is not fully reversed.
     #[must_use]
@@ -141,12 +149,18 @@ impl Balance {
     /// higher.
     ///
     /// An unpaid order of 100 can be refunded by 100. So can an order that was paid with 100 and
-    /// then reduced to 70. A cancellation does not lower this amount.
+    /// then reduced to 70. A cancellation does not lower this amount. Nor does a reversal whose
+    /// money is still missing, because the shop may note that very reversal as a refund.
     #[must_use]
     pub fn refundable(&self) -> Decimal {
         let net_sale = self.ignoring_cancellation().net_sale().unwrap_or_default();
 
-        net_sale.max(self.paid_for_sale()).max(Decimal::ZERO)
+        let mut counted = *self;
+        if !self.is_paid() {
+            counted.reversed = Decimal::ZERO;
+        }
+
+        net_sale.max(counted.paid_for_sale()).max(Decimal::ZERO)
     }
 
     /// The balance after a further refund of `amount`.

@@ -233,7 +233,7 @@ impl Ledger {
             return false;
         };
 
-        let uncovered = price_of_returns - self.credit_without_goods();
+        let uncovered = price_of_returns - self.credit_for_unnamed_returns();
         uncovered <= tolerance::refund_of_goods(self.order.minor_unit())
     }
 }

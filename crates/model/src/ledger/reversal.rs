@@ -111,6 +111,7 @@ mod tests {
             // An edit does not take the net sale below zero, which would be owed to the customer.
             ("reverse 100, refund 100, edit 7 1, via 100 none", [100, 0, 0, 0]),
             ("reverse 100, refund 100, via 100 none, edit 7 1", [100, 0, 0, 0]),
+            ("reverse 100, edit 7 1, refund 100, via 100 none", [100, 0, 0, 0]),
         ];
 
         for (steps, expected) in rows {
@@ -188,6 +189,7 @@ mod tests {
             ("reverse 100, pay 100, reverse 1", R::ReversalTooHigh(0.into())),
             ("reverse 70, reverse 70", R::DuplicateReversal),
             ("reverse 70, pay 71", R::Overpayment(70.into())),
+            ("reverse 100, pay 100, refund 101", R::RefundTooHigh(100.into())),
             ("refund 30, via 30 none, refund 71", R::RefundTooHigh(70.into())),
         ];
 

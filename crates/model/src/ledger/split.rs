@@ -136,6 +136,26 @@ impl RefundEntry {
         (self.credited() - credit_for_goods).max(Decimal::ZERO)
     }
 
+    /// What the credit pays for its pieces beyond their present price. If a mug was refunded with
+    /// 10 and now costs 8, this is 2.
+    pub(super) fn credit_above_prices(&self, order: &Order) -> Decimal {
+        let mut surplus = Decimal::ZERO;
+        let mut prices = Decimal::ZERO;
+
+        for item in self.split.items.iter().filter(|item| names_pieces(item)) {
+            let value = refunded_value(item, order);
+            let line = order.line(&item.line_id);
+            let price = line.and_then(|line| order.price_of(line, item.qty));
+            let price = price.unwrap_or(value).min(value);
+
+            surplus += value - price;
+            prices += price;
+        }
+
+        // A shop may list lines that are worth more than the refund.
+        surplus.min(self.credited() - prices).max(Decimal::ZERO)
+    }
+
     /// Turns up to `limit` of the credit into a repayment. Returns the amount that was turned.
     fn turn_credit_into_repayment(&mut self, limit: Decimal, order: &Order) -> Decimal {
         let repayment = limit.min(self.credited());
@@ -321,6 +341,15 @@ impl Ledger {
             .sum();
         let repayment = possible_repayment.min(refund.amount - must_stay_credit);
 
+        // A line that returns a discount names the pieces that have become cheaper, and the customer
+        // still gets those. The mugs now cost 9, and a refund of 10 names all eight: 8 are a
+        // repayment, and 2 are credited as a mere amount.
+        if repayment > Decimal::ZERO {
+            for item in items.iter_mut().filter(|item| self.returns_discount(item)) {
+                item.qty = Decimal::ZERO;
+            }
+        }
+
         // The refund starts as a pure credit, and then gives the repayment up.
         let split = Split {
             repaid: Decimal::ZERO,
@@ -341,18 +370,25 @@ impl Ledger {
         self.lowered_lines.contains(line_id) && self.order.line(line_id).is_none()
     }
 
-    /// Whether this line of a refund can be meant to return an overpayment.
-    ///
-    /// That is so if an edit has reduced the line. A discount reduces no line: after a discount of
-    /// 5, a refund of 10 that names a mug is for that mug, and the 5 are still owed. But a refund
-    /// of 5 that names a mug does not pay for it, and returns the discount. A refund between
-    /// the two means what it is closer to, because the mug's price may have changed since.
+    /// Whether this line of a refund can be meant to return an overpayment, because an edit has
+    /// reduced the line or has granted a discount.
     fn may_be_overpaid(&self, item: &RefundedLine) -> bool {
         // Version 0.2 did not record what an edit lowered, so any line can be the cause.
         if self.lowered_lines.is_empty() || self.lowered_lines.contains(&item.line_id) {
             return true;
         }
-        if !self.lowered_lines.contains(DISCOUNT) {
+
+        self.returns_discount(item)
+    }
+
+    /// Whether this line of a refund returns a discount, instead of paying for its pieces.
+    ///
+    /// A discount reduces no line: after a discount of 5, a refund of 10 that names a mug is for
+    /// that mug, and the 5 are still owed. But a refund of 5 that names a mug does not pay for it,
+    /// and returns the discount. A refund between the two means what it is closer to, because the
+    /// mug's price may have changed since.
+    fn returns_discount(&self, item: &RefundedLine) -> bool {
+        if !self.lowered_lines.contains(DISCOUNT) || self.lowered_lines.contains(&item.line_id) {
             return false;
         }
 
@@ -486,6 +522,42 @@ impl Ledger {
         for entry in entries {
             let repayment = entry.credit_without_goods(&self.order).min(overpaid);
             overpaid -= entry.turn_credit_into_repayment(repayment, &self.order);
+        }
+
+        self.repay_credit_beyond_total();
+    }
+
+    /// Turns credit for pieces into a repayment, as far as the credits exceed a paid order's total.
+    ///
+    /// All eight mugs are refunded for 80, and a discount then takes the order from 100 to 75. The
+    /// credit notes must not exceed the invoices, so 5 of the refund become a repayment. The eight
+    /// mugs stay credited, because they have only become cheaper.
+    fn repay_credit_beyond_total(&mut self) {
+        let balance = self.balance();
+        let Some(total) = balance.total else {
+            return;
+        };
+        let mut excess = (balance.credited() - total).min(balance.overpaid());
+
+        for entry in self.refunds.iter_mut().rev() {
+            if excess <= Decimal::ZERO {
+                return;
+            }
+
+            for item in &mut entry.split.items {
+                let value = refunded_value(item, &self.order);
+                let credit = entry.refund.amount - entry.split.repaid;
+                let repayment = excess.min(value).min(credit);
+                if repayment > Decimal::ZERO {
+                    item.amount = Some(value - repayment);
+                    entry.split.repaid += repayment;
+                    excess -= repayment;
+                }
+            }
+
+            if entry.credited().is_zero() {
+                entry.split.items.clear();
+            }
         }
     }
 

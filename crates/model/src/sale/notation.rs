@@ -21,6 +21,7 @@
 //!
 //! Money is in the journal `card` and on `anna`, unless `in=` or `on=` say otherwise, and is not
 //! `matched`. Money and documents can be a `draft` or `cancelled`, and documents can be `reset`.
+//! An empty `in=` is no journal.
 //! A document states its taxes only with `tax=`. It is the service's to send only with `mail=`,
 //! which is `unsent`, `nowhere`, `sent` or `failed`.
 
@@ -97,6 +98,7 @@ impl Fact<'_> {
         } else {
             amount
         };
+        let journal = self.value("in").unwrap_or("card");
 
         MoneyBooking {
             number: Some(format!("B{amount}")),
@@ -104,7 +106,7 @@ impl Fact<'_> {
             status,
             amount,
             unmatched,
-            journal: Some(id(self.value("in").unwrap_or("card"))),
+            journal: (!journal.is_empty()).then(|| id(journal)),
             customer: Some(id(self.value("on").unwrap_or("anna"))),
         }
     }

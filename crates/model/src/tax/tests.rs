@@ -277,6 +277,8 @@ fn a_draft_is_posted_only_with_the_right_tax() {
         // Staff have corrected either draft.
         (ONLY_TAX, "INVOICE, credit 19 draft tax=19:19", "post credit 19"),
         (ONLY_TAX, "total 207, invoice 207 draft tax=7:7, credit 19 cancelled tax=19:3.03", "post invoice 207"),
+        // The order is reduced below its credits, so nothing proves the tax of a credit note.
+        ("refund 11.90 mug 1, refund 200, only mugs", "total 119, invoice 119 tax=19:19, credit 11.90 draft tax=7:0.78, credit 200 draft tax=19:31.93", "DraftCreditNote"),
         // A later refund must not return that tax once more.
         ("pay 226, refund 19 mug 0 tax=19:19, refund 11.90 mug 1", "INVOICE, credit 19 tax=19:19, credit 11.90 draft tax=19:1.90", "credit_note at 19: 1.90 for 0"),
     ];

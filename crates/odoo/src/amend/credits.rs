@@ -163,7 +163,8 @@ impl<'a> Planner<'a> {
         }
 
         let value = self.value(|position| position.sold.unbilled());
-        let is_refunded = value <= self.goal.ledger.credit_without_goods() + self.goal.tolerance();
+        let credit = self.goal.ledger.credit_for_unnamed_returns();
+        let is_refunded = value <= credit + self.goal.tolerance();
         if is_refunded { value } else { Decimal::ZERO }
     }
 

@@ -57,6 +57,7 @@ impl<'a> InboxPlanner<'a> {
             for id in self.refunds_no_longer_listed(ours) {
                 self.withdraw_deleted_refund(ours, id);
             }
+            self.report_deleted_refunds_before_payment(ours);
         }
 
         let sends_ready_refund = pending
@@ -307,6 +308,37 @@ impl<'a> InboxPlanner<'a> {
         let command = InboxCommand::WithdrawRefund(id.to_owned());
         if let Some(rejection) = self.submit(command, &json!({ "externalRefundId": id })) {
             self.raise(deleted.detail(&rejection.detail));
+        }
+    }
+
+    /// Reports each deleted refund that has lowered the payment, and has never reached the ledger.
+    ///
+    /// An order costs 100. A refund of 30 is left to an operator, and the customer pays 70. The shop
+    /// then deletes that refund. The ledger has never seen the order paid in full, so it takes the
+    /// 70 for a deposit, and does not ask for the other 30.
+    fn report_deleted_refunds_before_payment(&mut self, ours: &OurOrder) {
+        let ledger = &ours.ledger;
+        let is_partly_paid = !ledger.paid().is_zero() && !ledger.balance().is_paid();
+        if !ours.is_active() || !is_partly_paid || ledger.payment_due().is_some() {
+            return;
+        }
+
+        for (issue, state) in self.stored_issues(IssueCode::RefundNotSent) {
+            let mut listed_ids = self.facts.current.refund_ids.iter();
+            let is_listed = listed_ids.any(|id| self.refund_subject(id) == issue.subject);
+            if is_listed || *state != IssueState::Open || !issue.params.before_payment {
+                continue;
+            }
+
+            // The old issue has only a digest of the refund's id.
+            let deleted = Issue::new(IssueCode::RefundDeleted)
+                .subject(&self.refund_subject(&format!("{}/deleted", issue.subject)))
+                .value("from before the payment")
+                .detail(
+                    "The customer has paid that much less. Collect the unpaid rest, and record it \
+                     on the order's page.",
+                );
+            self.raise(deleted);
         }
     }
 
