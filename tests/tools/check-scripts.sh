@@ -1,5 +1,5 @@
 #!/bin/sh
-# Lints the Python in tests and docs/clients with ruff, as configured in tests/ruff.toml.
+# Lints the Python in tests, docs and examples with ruff, as configured in tests/ruff.toml.
 #
 # ruff is installed once into the target directory. Where it cannot be, one line says so and the rest goes on.
 
@@ -12,8 +12,8 @@ if [ ! -x "$place/bin/ruff" ]; then
         exit 0
     fi
 fi
-"$place/bin/ruff" check --no-cache --quiet --config tests/ruff.toml tests docs/clients
-if ! "$place/bin/ruff" format --no-cache --config tests/ruff.toml --check tests docs/clients; then
-    echo "To format them, run: $place/bin/ruff format --config tests/ruff.toml tests docs/clients" >&2
+"$place/bin/ruff" check --no-cache --quiet --config tests/ruff.toml tests docs examples
+if ! "$place/bin/ruff" format --no-cache --config tests/ruff.toml --check tests docs examples; then
+    echo "To format them, run: $place/bin/ruff format --config tests/ruff.toml tests docs examples" >&2
     exit 1
 fi

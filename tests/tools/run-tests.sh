@@ -1,9 +1,9 @@
 #!/bin/sh
 # Runs tests with a progress count, and ends with a list of the failures. A failing test binary does not stop the others.
 #
-# Without arguments: all tests, with the documentation tests and the short mix of chaos tests beside them. Tests whose
-# names contain `_in_matrix` are skipped unless MATRIX=1. Arguments are passed on to `cargo test`, such as
-# `--test e2e -- desk::` or a name filter.
+# Without arguments: all tests, with those of the ERPNext adapter, the documentation tests and the short mix of chaos
+# tests beside them. Tests whose names contain `_in_matrix` are skipped unless MATRIX=1. Arguments are passed on to
+# `cargo test`, such as `--test e2e -- desk::` or a name filter.
 
 set -eu
 
@@ -35,6 +35,7 @@ run_beside() { :; }
 if [ $# = 0 ]; then
     $cargo test --locked --no-run --test chaos
     run_beside() {
+        (cd examples/erpnext && python3 -B -m unittest --quiet) || echo "the ERPNext adapter's tests" >>"$home/failed"
         $cargo test --locked --no-fail-fast --doc || echo "the documentation tests" >>"$home/failed"
         $cargo test --locked --quiet --test chaos -- --short || echo "the chaos tests" >>"$home/failed"
     }

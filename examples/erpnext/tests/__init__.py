@@ -1,0 +1,1 @@
+"""Tests of the adapter against responses that were recorded from a real ERPNext."""

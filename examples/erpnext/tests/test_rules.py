@@ -1,0 +1,66 @@
+"""The rules that need no conversation of their own with ERPNext."""
+
+import base64
+import hmac
+import json
+import unittest
+from decimal import Decimal
+from pathlib import Path
+
+from adapter import server, site
+from adapter.credit_notes import split_by_rate
+from adapter.erpnext import ErpNext
+from adapter.memory import Memory
+from adapter.receiver import Receiver
+
+from .recording import SETTINGS, checked_site, read_lines
+
+
+class Rules(unittest.TestCase):
+    def test_only_a_fresh_signature_of_this_body_is_accepted(self):
+        secret = "whsec_" + base64.b64encode(b"key").decode()
+        right = "v1," + base64.b64encode(hmac.digest(b"key", b"msg_1.1000.{}", "sha256")).decode()
+
+        for signature, body, now, is_accepted in [
+            (right, b"{}", 1000, True),
+            (f"v1,AAAA {right}", b"{}", 1300, True),
+            (right, b"{}", 1301, False),
+            (right, b"[]", 1000, False),
+            ("", b"{}", 1000, False),
+        ]:
+            headers = {"webhook-id": "msg_1", "webhook-timestamp": "1000", "webhook-signature": signature}
+            self.assertEqual(server.is_signed(secret, headers, body, now), is_accepted, (signature, body, now))
+
+    def test_a_message_waits_while_erpnext_cannot_be_read(self):
+        for response in [(502, "<html>Bad Gateway</html>"), (401, '{"exc_type": "AuthenticationError"}')]:
+            erp = ErpNext(lambda *request, response=response: response)
+            receiver = Receiver(erp, checked_site(), Memory(":memory:"))
+            self.assertEqual(server.respond(receiver, "POST", "/orders", '{"reference": "web/1"}')[0], 503)
+
+    def test_a_credit_is_divided_by_its_taxes(self):
+        for credit, taxes, expected in [
+            ("22.60", {19: "1.90", 7: "0.70", 0: "0"}, {19: "11.90", 7: "10.70"}),
+            ("16.90", {19: "1.90", 0: "0"}, {19: "11.90", 0: "5.00"}),
+            ("5.00", {19: "0.80", 7: "0.01", 0: "0"}, {19: "5.00"}),
+            ("0.10", {19: "0.02", 7: "0"}, {19: "0.10"}),
+        ]:
+            excess = {rate: Decimal(tax) for rate, tax in taxes.items()}
+            amounts = split_by_rate(Decimal(credit), excess, list(excess))
+            self.assertEqual({rate: str(amount) for rate, amount in amounts.items()}, expected)
+
+    def test_the_check_names_what_a_site_lacks(self):
+        checked_site()
+        recording = (Path(__file__).parent / "recordings" / "site.jsonl").read_text()
+
+        for recorded, spoiled, problem in [
+            ('"fieldname":"order_service_line"', '"fieldname":"other"', "has no field order_service_line"),
+            ('"unique":1', '"unique":0', "must be unique"),
+            ('"precision":"6"', '"precision":""', "needs 6 decimals"),
+            ('"has_permission":true', '"has_permission":false', "may not delete a Sales Invoice"),
+            ('[{"name":"CREDIT"}]', "[]", 'There is no Item "CREDIT"'),
+            ('"tax_rate":7.0', '"tax_rate":5.0', "must charge 7 %"),
+        ]:
+            responses = [response for _, response in read_lines(recording.replace(recorded, spoiled))]
+            answers = iter((status, json.dumps(body)) for status, body in responses)
+            with self.assertRaisesRegex(site.NotReady, problem):
+                site.check(ErpNext(lambda *request, answers=answers: next(answers)), SETTINGS)
