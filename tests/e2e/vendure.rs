@@ -2,6 +2,7 @@
 //! order and one sale, and each shipment one parcel in the shop. `make test-shop` installs both and
 //! runs it.
 
+mod changes;
 mod trade;
 
 use std::time::Duration;

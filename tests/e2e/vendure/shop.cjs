@@ -1,5 +1,5 @@
 // A small shop that is really there: Vendure, with its data in memory. It sends every purchase to the order service by the client
-// of docs/clients, as a module, and hears of shipments at /order-service.
+// of docs/clients, as a module. Payments, edits and refunds follow by commands.cjs. It hears of shipments at /order-service.
 //
 //     SHOP_KEY=osk_... SHOP_SECRET=whsec_... NODE_PATH=target/shop/node_modules node tests/e2e/vendure/shop.cjs 3000 http://127.0.0.1:8080
 //
@@ -11,9 +11,10 @@ process.env.VENDURE_DISABLE_TELEMETRY = 'true';
 const path = require('node:path');
 const {
   bootstrap, Channel, DefaultJobQueuePlugin, DefaultLogger, dummyPaymentHandler, EventBus, JobQueueService, LogLevel,
-  OrderPlacedEvent, OrderService, TransactionalConnection,
+  OrderPlacedEvent, OrderService, OrderStateTransitionEvent, RefundLine, RefundStateTransitionEvent, TransactionalConnection,
 } = require('@vendure/core');
 const { populate } = require('@vendure/core/cli');
+const { findOrderId, sendCommand } = require('./commands.cjs');
 const { customFields, receive } = require('./receiver.cjs');
 
 const [port, service] = process.argv.slice(2);
@@ -64,11 +65,13 @@ async function open() {
   return shop;
 }
 
-/** The body of `POST /v1/orders`. */
+const money = cents => (cents / 100).toFixed(2);
+
+/** The body of `POST /v1/orders`, and of an edit. */
 function body({ code, currencyCode, customer, shippingAddress, lines, shippingLines, total, totalWithTax }) {
-  const money = cents => (cents / 100).toFixed(2);
   const taxes = ([{ taxRate }], withTax, without) => [{ rate: String(taxRate), amount: money(withTax - without) }];
-  const goods = lines.map(line => ({
+  // Vendure keeps a line that staff have removed, with a quantity of zero.
+  const goods = lines.filter(line => line.quantity > 0).map(line => ({
     lineId: String(line.id), sku: line.productVariant.sku, name: line.productVariant.name, qty: line.quantity,
     unitPrice: money(line.proratedUnitPriceWithTax), total: money(line.proratedLinePriceWithTax),
     taxes: taxes(line.taxLines, line.proratedLinePriceWithTax, line.proratedLinePrice),
@@ -77,7 +80,7 @@ function body({ code, currencyCode, customer, shippingAddress, lines, shippingLi
     kind: 'shipping', qty: 1, unitPrice: money(line.priceWithTax), total: money(line.priceWithTax),
     taxes: taxes(line.taxLines, line.priceWithTax, line.price),
   }));
-  return JSON.stringify({
+  return {
     channel: 'shop', externalOrderId: code, currency: currencyCode, pricesIncludeTax: true,
     customer: { guest: true, name: `${customer.firstName} ${customer.lastName}`, email: customer.emailAddress },
     shippingAddress: {
@@ -86,32 +89,85 @@ function body({ code, currencyCode, customer, shippingAddress, lines, shippingLi
     },
     items: [...goods, ...shipping],
     totals: { net: money(total), tax: money(totalWithTax - total), gross: money(totalWithTax) },
-  });
+  };
+}
+
+/** A command with its idempotency key. It is stored, so every attempt has the same key and the same content. */
+function command(action, content) {
+  return { action, key: crypto.randomUUID(), content };
+}
+
+function load(ctx, { id }) {
+  return shop.get(OrderService).findOne(ctx, id, ['lines.productVariant', 'shippingLines', 'customer', 'payments']);
+}
+
+/** A customer has bought something, and has paid. */
+async function placed({ ctx, order }) {
+  const bought = await load(ctx, order);
+  const payments = bought.payments.filter(payment => payment.state === 'Settled').map(({ id, amount, method }) =>
+    command('pay', { reference: String(id), amount: money(amount), currency: bought.currencyCode, method }));
+  return [command('create', body(bought)), ...payments];
+}
+
+/**
+ * The goods wait while staff modify an order. This shop does not send the further payment of an order that they have raised,
+ * so the service then keeps holding the goods, and raises an issue.
+ */
+async function moved({ ctx, order, fromState, toState }) {
+  if (toState === 'Modifying') return [command('hold')];
+  if (fromState === 'Modifying') return [command('edit', body(await load(ctx, order))), command('release')];
+  return [];
+}
+
+/** The shop need not say whether a refund belongs to an edit. The service sees that the edit has left the order overpaid. */
+async function refunded({ ctx, order, refund, toState }) {
+  if (toState !== 'Settled') return [];
+
+  const lines = await shop.get(TransactionalConnection).getRepository(ctx, RefundLine).findBy({ refundId: refund.id });
+  return [command('refund', {
+    externalRefundId: String(refund.id), amount: money(refund.total), currency: order.currencyCode, returnedVia: 'bank',
+    items: lines.map(line => ({ lineId: String(line.orderLineId), qty: line.quantity })),
+  })];
+}
+
+/** Sends a purchase until its outcome is known. Returns the service's id of the order. */
+async function create({ key, content }) {
+  const { send } = await import(client);
+  for (;;) {
+    const { state, summary, reply } = await send(service, key, JSON.stringify(content));
+    if (state === 'created') return summary.split('/').pop();
+
+    console.error(summary, reply?.details);
+    if (state !== 'pending') return undefined;
+  }
+}
+
+/** Sends the commands of one event. The queue runs one job at a time, and a job waits for its responses, so none overtakes another. */
+async function tell({ data: { code, commands } }) {
+  const isPurchase = commands[0].action === 'create';
+  const orderId = isPurchase ? await create(commands[0]) : await findOrderId(service, code);
+  if (!orderId) return console.error(`The service does not have the order ${code}, and hears no more of it.`);
+
+  for (const next of commands.slice(isPurchase ? 1 : 0)) await sendCommand(service, orderId, next);
 }
 
 async function main() {
   await populate(open, catalogue, path.join(__dirname, 'products.csv'));
-  const { send } = await import(client);
   const jobs = shop.get(JobQueueService);
-  const orders = await jobs.createQueue({
-    name: 'orders',
-    process: async ({ data: { key, order } }) => {
-      const { state, summary, reply } = await send(service, key, order);
-      // A job that fails is done again, with the same key and the same bytes.
-      if (state === 'pending') throw new Error(summary);
-      if (state !== 'created') console.error(summary, reply.details);
-    },
-  });
+  const orders = await jobs.createQueue({ name: 'orders', process: tell });
   await jobs.start();
-  // Stored in the purchase's transaction, so both commit or neither does.
-  shop.get(EventBus).registerBlockingEventHandler({
-    event: OrderPlacedEvent,
-    id: 'write-down-the-order',
-    handler: async ({ ctx, order: { id } }) => {
-      const placed = await shop.get(OrderService).findOne(ctx, id, ['lines.productVariant', 'shippingLines', 'customer']);
-      await orders.add({ key: crypto.randomUUID(), order: body(placed) }, { ctx, retries: 1_000_000 });
-    },
-  });
+
+  for (const [event, commandsFor] of [[OrderPlacedEvent, placed], [OrderStateTransitionEvent, moved], [RefundStateTransitionEvent, refunded]]) {
+    // The job is stored in the transaction of its event, so both commit or neither does.
+    shop.get(EventBus).registerBlockingEventHandler({
+      event,
+      id: `write-down-what-is-${commandsFor.name}`,
+      handler: async (happened) => {
+        const commands = await commandsFor(happened);
+        if (commands.length) await orders.add({ code: happened.order.code, commands }, { ctx: happened.ctx, retries: 1_000_000 });
+      },
+    });
+  }
   console.log(`open at http://127.0.0.1:${port}`);
 }
 

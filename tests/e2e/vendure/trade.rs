@@ -24,6 +24,9 @@ const SHOP_SECRET: (&str, &str) = ("ORDERS_SECRET_SHOP", support::relay::SECRET.
 
 const ON_THIS_MACHINE: (&str, &str) = ("ORDERS_ERP_ALLOW_PRIVATE", "on");
 
+/// The shop finds its orders by their numbers, changes them, and records their money.
+const SHOP_SCOPES: &str = "orders:read,orders:write,payments:write";
+
 /// Connects the tenant to the ERP, which is reached at `erp`, and starts the service. Returns it
 /// with the API key of the shop.
 pub fn serve(database: &Database, tryton: &Tryton, erp: SocketAddr) -> (Process, String) {
@@ -33,7 +36,7 @@ pub fn serve(database: &Database, tryton: &Tryton, erp: SocketAddr) -> (Process,
         ON_THIS_MACHINE,
         ("ORDERS_RELAY", "on"),
     ];
-    let key = new_key(database, "shop", "orders:write");
+    let key = new_key(database, "shop", SHOP_SCOPES);
     let (url, web_shop) = (format!("http://{erp}/erp"), tryton.web_shop().to_string());
     let connection = [
         "--kind",
@@ -57,6 +60,24 @@ pub fn serve(database: &Database, tryton: &Tryton, erp: SocketAddr) -> (Process,
         &["--kind", "sandbox"],
         &[],
     );
+    (Process::serve(database.url(), &settings), key)
+}
+
+/// Like [`serve`], with the sample receiver as the ERP.
+pub fn serve_webhook_erp(database: &Database, erp: SocketAddr) -> (Process, String) {
+    let secret = ("ORDERS_SECRET_ERP", support::samples::SECRET);
+    let settings = [secret, ON_THIS_MACHINE, ("ORDERS_RELAY", "on")];
+    let key = new_key(database, "shop", SHOP_SCOPES);
+
+    let connection = format!(
+        "--kind webhook --url http://{erp}/orders --secret-env {} \
+         --unknown-outcome resend --accepts all --reports-sales",
+        secret.0
+    );
+    let connection: Vec<&str> = connection.split(' ').collect();
+    let task = ["erp", "set", "--tenant", TENANT];
+    run(database, &task, &connection, &settings);
+
     (Process::serve(database.url(), &settings), key)
 }
 
@@ -191,6 +212,19 @@ impl Shop {
             );
         };
         json!({"number": number, "total": total})
+    }
+
+    /// Lets staff `remove` or `refund` one piece of an order.
+    pub fn staff(&self, action: &str, number: &str, sku: &str) {
+        let mut staff = node("staff.mjs");
+        staff.args([self.url.as_str(), action, number, sku]);
+
+        let done = staff.output().expect("the shop runs on it too");
+        assert!(
+            done.status.success(),
+            "staff could not {action} a piece: {}",
+            String::from_utf8_lossy(&done.stderr)
+        );
     }
 }
 
