@@ -216,7 +216,7 @@ catalogue! {
         "Check the message id.";
     DeliveryNotStuck: 404, No, Stored,
         "No shop event with this id needs attention",
-        "Check GET /v1/stuck: someone may have resolved it already.";
+        "Check GET /v1/issues: someone may have resolved it already.";
     IdempotencyKeyConflict: 409, No, NotStored,
         "The idempotency key was used with a different payload",
         "To get the first request's response, resend that request unchanged. Use a new key only if it was rejected, or if this is a separate action.";

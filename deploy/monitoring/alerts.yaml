@@ -45,7 +45,7 @@ groups:
         annotations:
           summary: "{{ $labels.tenant }}: {{ $value }} orders, payments or mails need attention"
           description: >-
-            They are not retried automatically. `GET /v1/stuck` lists them with the reason. Fix the
+            They are not retried automatically. `GET /v1/issues` lists them with the reason. Fix the
             cause, such as an unknown SKU, then retry or resolve each.
           runbook: docs/runbook.md#alerts
 
@@ -57,7 +57,7 @@ groups:
         annotations:
           summary: "{{ $labels.tenant }}: {{ $value }} refunds need attention"
           description: >-
-            The customers have been refunded, but the ERP has no credit notes. `GET /v1/stuck` lists
+            The customers have been refunded, but the ERP has no credit notes. `GET /v1/issues` lists
             them with the reason.
           runbook: docs/runbook.md#alerts
 
@@ -161,7 +161,7 @@ groups:
           summary: "A client is retrying near or after the end of the response TTL"
           description: >-
             After the TTL it gets 409 IdempotencyKeyExpired instead of the stored response. The
-            access log names the client. Shorten its retry period, or raise ORDERS_REPLAY_WINDOW.
+            access log names the client. Shorten its retry period, or raise ORDERS_RESPONSE_TTL.
           runbook: docs/runbook.md#alerts
 
       - alert: OrdersCleanerBehind

@@ -34,21 +34,21 @@ use crate::store::connection::outcome::Outcome;
 use crate::store::order::excerpt::{excerpt, fitting};
 use crate::store::order::{self, order_path};
 
-/// List what needs attention
+/// List the issues
 ///
 /// Lists, newest first, everything that will not proceed without an operator. Both lists are paged
 /// together, so either can be empty on a page.
 ///
-/// - `stuck`: `unresolved` operations, and orders that the ERP rejected. Retry or resolve the
-///   operation; a rejected order can also be replaced or cancelled. A retry is safe if
-///   `unknownSince` is `null`. Otherwise check the receiver first.
-/// - `deliveries`: webhook events from shops that could not be applied. Resolve them with `POST
-///   /v1/deliveries/{deliveryId}/resolve`.
+/// - `stuck`: dead letters, whose operation is `unresolved`, and orders that the ERP rejected. Retry
+///   or resolve the operation; a rejected order can also be replaced or cancelled. A retry is safe
+///   if `unknownSince` is `null`. Otherwise check the receiver first.
+/// - `deliveries`: all other issues, such as a shop's webhook event that could not be applied, a
+///   difference from the ERP, or a question. Resolve them with `POST /v1/issues/{issueId}/resolve`.
 #[utoipa::path(
     get,
-    path = "/v1/stuck",
-    operation_id = "stuckList",
-    tag = "operations",
+    path = "/v1/issues",
+    operation_id = "issuesList",
+    tag = "issues",
     params(Paging),
     responses((status = 200, description = "A page of issues.", body = Page, example = page_example), ListIssuesErrors),
     security(("apiKey" = ["operations:read"])),
@@ -64,21 +64,23 @@ pub async fn list_issues(reader: Reader) -> Result<HttpResponse, ApiError> {
     Ok(json_response(page.await?))
 }
 
-/// Resolve a shop's webhook event
+/// Resolve an issue
 ///
-/// Resolves an entry of `deliveries` in `GET /v1/stuck`.
+/// Resolves an entry of `deliveries` in `GET /v1/issues`. For an entry of `stuck`, retry or resolve
+/// its operation instead.
 ///
 /// - `again`: process the event again, after fixing the cause.
 /// - `take`: create the order as the shop has it, when it was unclear whether the purchase was
 ///   completed.
 /// - `done`: close the issue, because it was handled manually.
+/// - `accept`: accept the order's differences from the ERP.
 /// - `answer`: answer one of the entry's `questions`. Nothing else closes a question.
 #[utoipa::path(
     post,
-    path = "/v1/deliveries/{deliveryId}/resolve",
-    operation_id = "deliveriesResolve",
-    tag = "deliveries",
-    params(("deliveryId" = String, Path, description = "The `deliveryId` from `GET /v1/stuck`."), IdempotencyHeaders),
+    path = "/v1/issues/{issueId}/resolve",
+    operation_id = "issuesResolve",
+    tag = "issues",
+    params(("issueId" = String, Path, description = "The entry's `deliveryId` in `GET /v1/issues`."), IdempotencyHeaders),
     request_body(
         content = ResolveIssue,
         examples(
@@ -96,7 +98,7 @@ pub async fn list_issues(reader: Reader) -> Result<HttpResponse, ApiError> {
             status = 200,
             description = "Decision recorded.",
             body = ShopIssueResolved,
-            example = json!(command_result("done", "deliveryId", EXAMPLE_ID, "/v1/stuck")),
+            example = json!(command_result("done", "deliveryId", EXAMPLE_ID, "/v1/issues")),
         ),
         ResolveIssueErrors,
     ),
@@ -165,10 +167,10 @@ struct ShopEventView {
     /// When it started to need attention.
     #[schema(format = DateTime)]
     since: String,
-    /// The id to resolve.
+    /// The id of the issue, which is the `issueId` of `POST /v1/issues/{issueId}/resolve`.
     delivery_id: String,
-    /// The code of the order's most important issue, such as `order_changed`. `docs/runbook.md`
-    /// lists the codes; more may be added.
+    /// The code of the order's most important issue, such as `order_changed`. More may be added.
+    /// `docs/reference/issues.md` lists the codes.
     code: &'static str,
     /// The channel of the shop.
     channel: String,
@@ -239,12 +241,12 @@ const LINKS: SchemaFn = || schemas::links(&["operation", "order"]);
 #[serde(rename_all = "camelCase")]
 #[schema(as = IssuePage)]
 struct Page {
-    /// Outbox messages. A page has fewer than `limit` if their orders are very large.
+    /// Dead letters and rejected orders. A page has fewer than `limit` if their orders are very large.
     stuck: Vec<View>,
     /// The cursor of the next page, or `null` on the last.
     #[schema(required)]
     next_cursor: Option<String>,
-    /// Shop events. They count towards `limit` too.
+    /// All other issues. They count towards `limit` too.
     deliveries: Vec<ShopEventView>,
 }
 

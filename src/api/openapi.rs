@@ -20,6 +20,7 @@ use crate::config::Config;
 use crate::problem::{Code, Storage};
 use crate::store::api_key::SCOPES;
 
+mod old_paths;
 pub(super) mod serve;
 mod webhooks;
 
@@ -83,7 +84,8 @@ mod webhooks;
         (name = "stock", description = "On-hand, reserved, pending and available quantities."),
         (name = "reservations", description = "Stock held for an order or a cart."),
         (name = "messages", description = "Emails to customers."),
-        (name = "deliveries", description = "Webhook events received from shops."),
+        (name = "issues", description = "Everything that needs an operator."),
+        (name = "shops", description = "Webhook events received from shops."),
         (name = "service", description = "Health checks, the idempotency policy and this spec."),
     ),
 )]
@@ -133,6 +135,8 @@ pub fn spec(config: &Config) -> Value {
     for operation in values_mut(&mut spec["paths"]).flat_map(values_mut) {
         document_common_parts(operation, &shared_parameters);
     }
+
+    old_paths::add(&mut spec);
     spec
 }
 

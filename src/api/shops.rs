@@ -38,7 +38,7 @@ error_responses! {
     post,
     path = "/v1/shops/{path}",
     operation_id = "shopsReceive",
-    tag = "deliveries",
+    tag = "shops",
     params(
         ("path" = String, Path, description = "The shop's unguessable URL segment."),
         ("X-WC-Webhook-Signature" = String, Header, description = "The Base64 HMAC-SHA256 of the body."),

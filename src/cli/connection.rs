@@ -74,7 +74,7 @@ pub(super) fn save(config: &Config, db: &mut Db, wanted: &Connection) -> Result<
     if in_doubt > 0 {
         report(format!(
             "{in_doubt} of them may have reached the previous address and are not resent automatically; check there, \
-             then resolve each one (GET /v1/stuck)"
+             then resolve each one (GET /v1/issues)"
         ));
     }
     let Some(saved) = connection::find(db, tenant, wanted.destination)? else {

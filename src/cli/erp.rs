@@ -35,6 +35,7 @@ pub(crate) enum Command {
     /// Change or remove some of the connection's options, and keep the others.
     ///
     /// A repeated option keeps its other values: --tax 19=15 replaces only the tax for 19 %.
+    /// A new --url needs --allow-private again.
     Change(Change),
     /// Check that the ERP is reachable and accepts the credentials.
     Check {
@@ -75,7 +76,7 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<ExitCode, CliErro
     }
     let mut db = open_existing(config)?;
     match command {
-        Command::Set(Set { tenant, erp }) => save(config, &mut db, erp.connection(&tenant)?)?,
+        Command::Set(Set { tenant, erp }) => set(config, &mut db, erp.connection(&tenant)?)?,
         Command::Show { tenant } => show(&mut db, &tenant)?,
         Command::Change(args) => change(config, &mut db, &args)?,
         Command::Check { tenant } => connection::check(config, &mut db, &tenant, Destination::Erp)?,
@@ -84,13 +85,23 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<ExitCode, CliErro
     Ok(ExitCode::SUCCESS)
 }
 
+fn set(config: &Config, db: &mut Db, wanted: Connection) -> Result<(), CliError> {
+    let secret_name = wanted.secret_name.clone();
+    save(config, db, wanted)?;
+
+    if let Some(name) = secret_name {
+        connection::advise_restart(&name);
+    }
+    Ok(())
+}
+
 fn save(config: &Config, db: &mut Db, mut wanted: Connection) -> Result<(), CliError> {
     let previous = find(db, &wanted.tenant_id, Destination::Erp)?
         .map(|previous| previous.options)
         .unwrap_or_default();
     wanted.options = bookkeeping::with_start(wanted.options, &previous, db.now()?);
 
-    connection::set(config, db, &wanted)?;
+    connection::save(config, db, &wanted)?;
     print_bookkeeping(
         Bookkeeping::read(&previous),
         Bookkeeping::read(&wanted.options),
@@ -119,6 +130,12 @@ fn change(config: &Config, db: &mut Db, args: &Change) -> Result<(), CliError> {
     save(config, db, wanted)?;
 
     print_changes(&before, &after);
+
+    // A running service uses the new options at once. It reads only its variables at the start.
+    let added = after.iter().filter(|option| !before.contains(option));
+    for name in added.filter_map(given::GivenOption::secret_name) {
+        connection::advise_restart(name);
+    }
     Ok(())
 }
 

@@ -179,7 +179,8 @@ pub struct Spec {
     pub name: &'static str,
     /// The HTTP method. It is part of the fingerprint, so it must never change.
     pub method: Method,
-    /// The route template, such as `/v1/orders/{orderId}`. Also part of the fingerprint.
+    /// The route template, such as `/v1/orders/{orderId}`. Also part of the fingerprint, so a new
+    /// template needs a row in [`ROUTES`](crate::renamed::ROUTES).
     pub route: &'static str,
     /// The scope that the API key needs.
     pub scope: &'static str,

@@ -1,5 +1,5 @@
-//! `deliveries.resolve`: an operator resolves a shop's webhook event that could not be applied
-//! automatically. The decision goes into the audit log.
+//! `deliveries.resolve`: an operator resolves an issue that is not a dead letter, such as a webhook
+//! event that could not be applied. The decision goes into the audit log.
 
 use super::{Command, Method, Spec, audit, cause, lock_order};
 use crate::body::{Body, Text, Violations, code};
@@ -16,10 +16,11 @@ use crate::store::order::{OrderRow, save_state};
 use crate::store::shop::OrderKey;
 use crate::store::{order_check, refund};
 
-/// The path parameter with the id from `GET /v1/stuck`.
+/// The name of the issue's id in the response. The [`Intent`] also has the path parameter `issueId`
+/// under this older name, which is part of the fingerprint.
 pub const DELIVERY_ID: &str = "deliveryId";
 
-/// The webhook event to resolve, and the operator's decision.
+/// The issue to resolve, and the operator's decision.
 #[derive(Clone, Debug)]
 pub struct ResolveIssue {
     issue_id: String,
@@ -81,7 +82,7 @@ impl Command for ResolveIssue {
     const SPEC: Spec = Spec {
         name: "deliveries.resolve",
         method: Method::Post,
-        route: "/v1/deliveries/{deliveryId}/resolve",
+        route: "/v1/issues/{issueId}/resolve",
         scope: "operations:manage",
         body: DeliveryResolution::SCHEMA,
         body_may_be_empty: false,
@@ -155,7 +156,7 @@ impl Command for ResolveIssue {
             status: 200,
             state,
             id_field: DELIVERY_ID,
-            path: "/v1/stuck".to_owned(),
+            path: "/v1/issues".to_owned(),
             id: self.issue_id,
             order_id: if has_message {
                 order.map(|order| order.order_id)
@@ -205,7 +206,7 @@ impl ResolveIssue {
             status: 200,
             state: "done",
             id_field: DELIVERY_ID,
-            path: "/v1/stuck".to_owned(),
+            path: "/v1/issues".to_owned(),
             id: self.issue_id,
             order_id: Some(order.order_id),
             has_message,
@@ -233,7 +234,7 @@ impl ResolveIssue {
             status: 200,
             state: "done",
             id_field: DELIVERY_ID,
-            path: "/v1/stuck".to_owned(),
+            path: "/v1/issues".to_owned(),
             id: self.issue_id,
             order_id: None,
             has_message: false,

@@ -23,7 +23,7 @@ crate::body! {
     struct Retry {
         /// The reason, for the audit log.
         reason: Option<Text<1, 500>>,
-        /// The `since` of the `GET /v1/stuck` entry that this decision is based on. If someone has
+        /// The `since` of the `GET /v1/issues` entry that this decision is based on. If someone has
         /// retried the operation since then, the message may have arrived, and this retry is
         /// rejected.
         since: Option<Instant>,

@@ -8,6 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::{ConfigError, LogFormat, SECRET_PREFIX, names};
+use crate::renamed;
 
 /// Former settings. They cause a warning, so that they do not prevent the start after an upgrade.
 const RETIRED: &[&str] = &[
@@ -215,7 +216,10 @@ pub fn reject_unknown<'a>(variables: impl Iterator<Item = &'a str>) -> Result<()
         let is_injected = services
             .iter()
             .any(|service| is_service_link(name, service));
-        if !is_injected && !RETIRED.contains(&name) && !names().any(|known| known == name) {
+        let is_setting = names().any(|known| known == name);
+        let is_deprecated = renamed::SETTINGS.iter().any(|setting| setting.old == name);
+
+        if !(is_setting || is_deprecated || is_injected || RETIRED.contains(&name)) {
             return Err(ConfigError::Unknown {
                 name: name.escape_debug().to_string(),
                 nearest: nearest(name),

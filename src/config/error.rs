@@ -23,6 +23,14 @@ pub enum ConfigError {
         /// The minimum, in terms of the other setting.
         minimum: &'static str,
     },
+    /// A renamed setting has one value under its deprecated name, and another under its new name.
+    #[error("{old} and {new} are one setting, but have different values: keep only {new}")]
+    TwoValues {
+        /// The deprecated name.
+        old: &'static str,
+        /// The name to use.
+        new: &'static str,
+    },
     /// A variable has the prefix `ORDERS_`, but is not a setting.
     #[error("{name} is not a setting: did you mean {nearest}? .env.example lists all settings")]
     Unknown {

@@ -8,6 +8,7 @@ mod database;
 mod environment;
 mod error;
 mod example;
+mod old_names;
 mod otel;
 mod parse;
 
@@ -122,12 +123,12 @@ pub struct Config {
 
     /// Response TTL: how long a stored response is replayed, counted from when its operation became
     /// final. It must be longer than clients keep retrying. They see it in `Idempotency-Expires`.
-    #[arg(env = "ORDERS_REPLAY_WINDOW", default_value = "7d", value_parser = duration("1m", "3650d"))]
+    #[arg(env = "ORDERS_RESPONSE_TTL", default_value = "7d", value_parser = duration("1m", "3650d"))]
     pub response_ttl: Duration,
 
     /// Key retention: how long an idempotency key stays reserved, counted from the same moment. At
-    /// least `ORDERS_REPLAY_WINDOW`. Between the two, a request with that key gets 409.
-    #[arg(env = "ORDERS_KEY_MEMORY", default_value = "400d", value_parser = duration("1m", "36500d"))]
+    /// least `ORDERS_RESPONSE_TTL`. Between the two, a request with that key gets 409.
+    #[arg(env = "ORDERS_KEY_RETENTION", default_value = "400d", value_parser = duration("1m", "36500d"))]
     pub key_retention: Duration,
 
     /// Interval of the cleanup that deletes expired responses and keys. Expiry does not depend on
@@ -311,14 +312,17 @@ impl Config {
     /// process environment has no effect. Surrounding whitespace is ignored.
     ///
     /// # Errors
-    /// The first invalid value.
+    /// The first invalid value, or different values under the two names of a setting.
     pub fn read(lookup: impl Fn(&str) -> Option<String>) -> Result<Config, ConfigError> {
+        let deprecations = old_names::check(&lookup)?;
+
         // clap's `env` can only read the process environment, so each variable is passed as the
         // option `--NAME=value` instead.
         let arguments = names()
+            .map(|name| old_names::variable_in_use(name, &lookup))
             .filter_map(|name| lookup(&name).map(|value| format!("--{name}={}", value.trim())));
         let command = declarations().no_binary_name(true).mut_args(|setting| {
-            let name = name_of(&setting);
+            let name = old_names::variable_in_use(name_of(&setting), &lookup);
             setting.long(name).env(None)
         });
         let matches = command
@@ -327,6 +331,8 @@ impl Config {
         let mut config =
             Config::from_arg_matches(&matches).expect("each parser returns the type of its field");
         config.validate()?;
+        config.warnings = deprecations;
+
         match otel::is_enabled(&lookup) {
             Ok(is_enabled) => config.tracing = is_enabled,
             Err(error) => config.disable_tracing(&error),
@@ -362,9 +368,9 @@ impl Config {
 
         let minimums = [
             (
-                "ORDERS_KEY_MEMORY",
+                "ORDERS_KEY_RETENTION",
                 self.key_retention,
-                "ORDERS_REPLAY_WINDOW",
+                "ORDERS_RESPONSE_TTL",
                 self.response_ttl,
             ),
             (

@@ -79,7 +79,7 @@ pub async fn resolve(context: DeskContext) -> Result<HttpResponse, Problem> {
     Ok(context.back("resolve"))
 }
 
-/// `POST /desk/deliveries/{deliveryId}/resolve`. An import needs a confirmation and a reason, because
+/// `POST /desk/issues/{issueId}/resolve`. An import needs a confirmation and a reason, because
 /// the order may have been entered in the ERP by hand.
 pub async fn resolve_shop_issue(context: DeskContext) -> Result<HttpResponse, Problem> {
     let outcome = context.field("outcome");

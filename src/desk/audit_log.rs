@@ -1,4 +1,4 @@
-//! `/desk/journal`: the audit log of operator decisions and security events.
+//! `/desk/audit-log`: the audit log of operator decisions and security events.
 
 use actix_web::HttpResponse;
 use askama::Template;
@@ -49,7 +49,7 @@ struct Row {
     subject: String,
 }
 
-/// `GET /desk/journal`.
+/// `GET /desk/audit-log`.
 pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     let after = Cursor::decode(context.field("after"));
     let (layout, (decided, orders, shop_orders, next)) = context

@@ -1,4 +1,4 @@
-//! `/desk/stuck`: the issues, grouped by cause.
+//! `/desk/issues`: the issues, grouped by cause.
 
 use actix_web::HttpResponse;
 use askama::Template;
@@ -39,7 +39,7 @@ struct Page {
     listed: i64,
 }
 
-/// `GET /desk/stuck`.
+/// `GET /desk/issues`.
 pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     let gateways = context.gateways();
     let page = context.build_page(move |db, tenant_id, layout| {

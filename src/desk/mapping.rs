@@ -186,7 +186,7 @@ pub async fn save(context: DeskContext) -> Result<HttpResponse, Problem> {
             )?;
     }
     Ok(redirect(&with_done(
-        "/desk/stuck",
+        "/desk/issues",
         if is_complete { "map" } else { "partly" },
     )))
 }

@@ -25,6 +25,7 @@ mod layout;
 mod links;
 mod mapping;
 mod money_form;
+mod old_paths;
 mod order;
 mod orders;
 mod overview;
@@ -55,9 +56,9 @@ pub fn configure(service: &mut web::ServiceConfig) {
             .wrap(headers)
             .route("", request::page(overview::show))
             .route("/", request::page(overview::show))
-            .route("/stuck", request::page(issues::show))
-            .route("/stuck", request::form(issues::bulk::preview))
-            .route("/stuck/apply", request::form(issues::bulk::apply))
+            .route("/issues", request::page(issues::show))
+            .route("/issues", request::form(issues::bulk::preview))
+            .route("/issues/apply", request::form(issues::bulk::apply))
             .route("/orders", request::page(orders::show))
             .route("/differences.csv", request::page(differences::download))
             .route("/orders.csv", request::page(orders::download))
@@ -83,7 +84,7 @@ pub fn configure(service: &mut web::ServiceConfig) {
                 request::form(actions::resolve),
             )
             .route(
-                "/deliveries/{deliveryId}/resolve",
+                "/issues/{issueId}/resolve",
                 request::form(actions::resolve_shop_issue),
             )
             .route("/mappings", request::page(mapping::list))
@@ -92,7 +93,7 @@ pub fn configure(service: &mut web::ServiceConfig) {
             .route("/connections", request::page(connections::show))
             .route("/connections", request::form(connections::test))
             .route("/connections/pause", request::form(connections::pause))
-            .route("/journal", request::page(audit_log::show))
+            .route("/audit-log", request::page(audit_log::show))
             .route("/sign-in", web::get().to(sign_in::show))
             .route("/sign-in", web::post().to(sign_in::sign_in))
             .route(
@@ -105,6 +106,7 @@ pub fn configure(service: &mut web::ServiceConfig) {
             )
             .route("/sign-out", web::post().to(sign_in::sign_out))
             .route("/assets/{name}", web::get().to(assets::serve))
+            .configure(old_paths::configure)
             .default_service(web::to(request::not_found)),
     );
 }

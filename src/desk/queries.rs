@@ -19,7 +19,7 @@ use crate::money::Currency;
 use crate::order::ledger;
 use crate::store::audit_log::Decision;
 use crate::store::order::excerpt::excerpt;
-use crate::store::order::{self, OrderRow, Status};
+use crate::store::order::{self, Fulfilment, OrderRow, Status, StoredFulfilment};
 use crate::{after_cursor, on_db};
 
 /// An order as shown in a list.
@@ -37,6 +37,8 @@ pub struct Entry {
     pub status: Status,
     /// Whether the ERP rejected it and no operator has decided yet.
     pub is_undecided: bool,
+    /// Whether it is active and nothing has shipped, so that its page offers a cancellation.
+    pub is_cancellable: bool,
     pub erp_reference: Option<String>,
     /// The formatted gross total, or empty if the shop sent none.
     pub total: String,
@@ -60,12 +62,19 @@ struct Row {
     document: String,
     created_at: db::Timestamp,
     given_up_at: Option<db::Timestamp>,
+    #[diesel(deserialize_as = StoredFulfilment)]
+    fulfilment: Fulfilment,
 }
 
 impl Row {
     fn entry(self) -> Result<Entry, DbError> {
         let order: Order = order::read(&self.document)?;
         let names = [&order.external_order_number, &order.external_order_id];
+        let is_active = match self.status {
+            Status::Accepted | Status::Confirmed => true,
+            Status::Rejected => self.given_up_at.is_none(),
+            Status::Cancelling | Status::Cancelled => false,
+        };
         Ok(Entry {
             external_order_id: order.external_order_id.clone(),
             number: names
@@ -85,6 +94,7 @@ impl Row {
             channel: self.channel,
             status: self.status,
             is_undecided: self.status == Status::Rejected && self.given_up_at.is_none(),
+            is_cancellable: is_active && self.fulfilment == Fulfilment::Open,
             erp_reference: self.erp_reference,
             created_at: self.created_at,
         })
@@ -131,6 +141,7 @@ pub fn entries(
             excerpt,
             orders::created_at,
             orders::given_up_at,
+            orders::fulfilment,
         )))
         .load(conn))?;
     rows.into_iter()

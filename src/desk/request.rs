@@ -551,7 +551,7 @@ mod tests {
 
     #[test]
     fn redirects_stay_within_the_desk() {
-        for path in ["/desk", "/desk/stuck?cause=a%20b", "/desk?done=retry"] {
+        for path in ["/desk", "/desk/issues?cause=a%20b", "/desk?done=retry"] {
             assert_eq!(desk_path(path), path);
         }
         for path in [

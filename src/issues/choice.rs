@@ -9,10 +9,19 @@ use serde::{Deserialize, Serialize};
 
 use super::{Issue, IssueCode};
 
+/// The choice if a customer has taken the money of a paid order back.
+pub(crate) const TAKEN_BACK: (&str, &str) = ("Yes", "record the reversal here, and refund nothing");
+
+/// The choice if a customer is going to pay what a reversal has taken.
+pub(crate) const PAYS_AFTER_ALL: (&str, &str) = (
+    "Yes",
+    "record it here as a further payment, once it has arrived",
+);
+
 /// One way in which an operator can answer an issue, and the step that follows from it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Choice {
-    /// The text of the button, such as `Yes`.
+    /// The answer, such as `Yes`.
     pub answer: String,
     /// The step, in lower case and without a full stop.
     pub step: String,
@@ -64,13 +73,28 @@ fn to_choices(choices: &[(&str, &str)]) -> Vec<Choice> {
 fn choices_of(code: IssueCode) -> &'static [(&'static str, &'static str)] {
     match code {
         IssueCode::OrderDeleted => &[("Yes", "choose Done"), ("No", "cancel the order here")],
+        IssueCode::PaymentReversed => &[
+            PAYS_AFTER_ALL,
+            (
+                "No",
+                "choose Done, which accepts the loss and lets any open goods ship unpaid",
+            ),
+        ],
+        IssueCode::PaymentInDoubt => &[
+            TAKEN_BACK,
+            ("No, the money stays with you", "end the hold in the shop"),
+        ],
+        IssueCode::CancelledInErp => &[
+            ("Yes", "refund in the shop what the customer does not keep"),
+            ("No", "cancel the order"),
+        ],
         IssueCode::OrderReopened => &[
-            ("Yes", "create a new order in the shop"),
+            ("Yes", "create a new order in the shop, and choose Done"),
             ("No", "cancel the order in the shop again"),
         ],
         IssueCode::GoodsStopped => &[
-            ("Yes", "resume it where it was put on hold"),
-            ("No", "cancel it"),
+            ("Yes", "resume the order in the shop"),
+            ("No", "cancel the order"),
         ],
         IssueCode::ReopenedInErp => &[
             ("Yes", "reopen the order in the shop"),
@@ -87,11 +111,12 @@ fn choices_of(code: IssueCode) -> &'static [(&'static str, &'static str)] {
             ),
             (
                 "The same goods again",
-                "send them on the same line of the sale",
+                "send them from the ERP, on the same line of the sale",
             ),
             (
                 "Other goods in exchange",
-                "refund nothing, and accept the difference once the sale has them as a free line",
+                "refund nothing, add the other goods to the sale as a free line, and then accept \
+                 the difference",
             ),
         ],
         _ => &[],

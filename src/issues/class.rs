@@ -126,7 +126,8 @@ fn classify(code: IssueCode) -> IssueClass {
                                                               AllowsImport]),
 
         // Edits
-        C::OrderChanged   => (Inbox,     Temporary, Alert, &[StockInDoubt, ExplainsDifference]),
+        C::OrderChanged   => (Inbox,     Temporary, Alert, &[StockInDoubt, ExplainsDifference,
+                                                             QuotesError]),
         C::ChangeConflict => (Inbox,     Temporary, Alert, &[StockInDoubt, ExplainsDifference]),
         C::ChangeReverted => (Inbox,     Temporary, Alert, &[StockInDoubt, ExplainsDifference]),
         C::ChangeRejected => (Amendment, Temporary, Alert, &[StockInDoubt, ExplainsDifference,
@@ -146,7 +147,8 @@ fn classify(code: IssueCode) -> IssueClass {
         C::PaymentAwaitingOrder  => (Inbox, Temporary,    Alert, &[]),
         C::PaymentAwaitingRefund => (Inbox, Temporary,    Alert, &[AwaitsShop, QuotesError]),
         C::PaymentMismatch       => (Inbox, BooksPayment, Alert, &[ExplainsDifference]),
-        C::PaymentNotSent        => (Inbox, BooksPayment, Alert, &[ExplainsDifference]),
+        C::PaymentNotSent        => (Inbox, BooksPayment, Alert, &[ExplainsDifference,
+                                                                   QuotesError]),
 
         // Refunds
         C::RefundAwaitingDetails => (Inbox, BooksRefund, RefundWarning, &[ExplainsDifference,
@@ -155,7 +157,8 @@ fn classify(code: IssueCode) -> IssueClass {
         C::RefundsUnreadable     => (Inbox, Permanent,   RefundWarning, &[ExplainsDifference]),
         C::RefundsHidden         => (Inbox, Temporary,   RefundWarning, &[ExplainsDifference]),
         C::RefundMissing         => (Inbox, Temporary,   RefundWarning, &[AwaitsShop, QuotesError]),
-        C::RefundDeleted         => (Inbox, Permanent,   RefundWarning, &[ExplainsDifference]),
+        C::RefundDeleted         => (Inbox, Permanent,   RefundWarning, &[ExplainsDifference,
+                                                                          QuotesError]),
 
         // The ledger
         C::PaidNotRefunded => (Ledger, Permanent, Alert, &[]),
@@ -193,7 +196,7 @@ fn classify(code: IssueCode) -> IssueClass {
         C::SettingMissing      => (ErpPoll, Temporary, Alert,         &[QuotesError]),
         C::PayoutStopped       => (ErpPoll, Permanent, RefundWarning, &[ExplainsDifference]),
         C::ParcelNotRecorded   => (ErpPoll, Temporary, Alert,         &[QuotesError]),
-        C::ReportInvalid       => (ErpPoll, Temporary, Alert,         &[]),
+        C::ReportInvalid       => (ErpPoll, Temporary, Alert,         &[QuotesError]),
 
         // The connection to a shop
         C::ApiKeyNotReceived   => (ShopPoll, Temporary, Alert, &[QuotesError]),

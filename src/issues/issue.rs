@@ -5,7 +5,7 @@ use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::{Choice, IssueCode};
+use super::{Choice, IssueCode, OrderForm};
 use crate::db::Timestamp;
 use crate::money::Currency;
 
@@ -37,7 +37,13 @@ pub struct Params {
     /// The message of the shop, the connector or the rejected command.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
-    /// The answers to the question with which `detail` ends, each with its next step.
+    /// What to do, if the service knows that better than the general advice of the code.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub advice: Option<String>,
+    /// The forms on the order's page that the advice names, if they are not those of the code.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub forms: Vec<OrderForm>,
+    /// The answers to the question with which the advice ends, each with its next step.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub choices: Vec<Choice>,
     /// The old and new values of a changed order.
@@ -112,6 +118,13 @@ impl Issue {
     #[must_use]
     pub fn detail(mut self, detail: &str) -> Issue {
         self.params.detail = Some(truncated(detail));
+        self
+    }
+
+    /// Sets [`Params::advice`].
+    #[must_use]
+    pub fn advice(mut self, advice: &str) -> Issue {
+        self.params.advice = Some(advice.to_owned());
         self
     }
 

@@ -21,6 +21,7 @@ pub mod of_connection;
 pub mod of_erp;
 mod of_inbox;
 pub mod of_shop;
+mod order_form;
 mod question;
 mod rechecks;
 mod resolution;
@@ -28,12 +29,14 @@ mod stored;
 mod text;
 
 pub use choice::Choice;
+pub(crate) use choice::{PAYS_AFTER_ALL, TAKEN_BACK};
 pub use code::IssueCode;
 use dead_letters::{DeadLetter, DeadLetterCursor};
 pub use entries::{ShopIssues, open_of_order, order_of};
 pub use issue::{Issue, Params, refund_subject};
 pub use list::IssueList;
 pub use of_inbox::{on_cancel_rejected, raise, raise_once_per_shop, replace};
+pub use order_form::OrderForm;
 pub use question::Answer;
 pub(crate) use rechecks::recheck_shop;
 pub use rechecks::{changed_orders, recheck, recheck_if};
@@ -42,6 +45,7 @@ pub use resolution::{
     open_question, resolve,
 };
 pub use stored::{IssueState, exists_for, of_order, orders_with};
+pub use text::Wording;
 
 /// An entry of the list, from either source.
 #[derive(Clone, Debug)]

@@ -1,7 +1,20 @@
-//! Renders the text of an issue from its code and its parameters. The text is not stored, so it can
-//! be reworded freely.
+//! Renders the text of an issue from its code and its parameters. An issue is identified by its code
+//! and its subject, so its text can be reworded freely.
+//!
+//! The reader is a shop's clerk. The first sentence says what is wrong, with the figures. The rest
+//! says what to do, in the order of doing it, and names buttons by their labels. Commands, options
+//! and error messages belong into the technical text, which the desk shows as "Details".
 
 use super::{Choice, Issue, IssueCode};
+
+/// What a clerk reads of an issue, apart from its choices.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Wording {
+    /// One sentence.
+    pub what_is_wrong: String,
+    /// What else is known, and then the steps, or a question.
+    pub what_to_do: String,
+}
 
 impl Issue {
     /// The [main text](Issue::main_text), followed by the [technical one](Issue::technical_text).
@@ -14,54 +27,63 @@ impl Issue {
         }
     }
 
-    /// Tells the operator what has happened and what to do: the [statement](Issue::statement),
-    /// followed by each of its choices.
+    /// The [wording](Issue::wording) as one paragraph, followed by each of the choices.
     #[must_use]
     pub fn main_text(&self) -> String {
-        let mut parts = vec![self.statement()];
+        let wording = self.wording();
+
+        let mut parts = vec![wording.what_is_wrong, wording.what_to_do];
         for Choice { answer, step } in self.offered_choices() {
             parts.push(format!("{answer}: {step}."));
         }
 
-        parts.join(" ")
+        paragraph(parts)
     }
 
-    /// The main text without its choices, for which the desk has buttons. It has up to four parts:
-    /// what has happened, the detail, the advice or the question, and the ERP's number of the sale.
+    /// Says what is wrong, and what to do.
     #[must_use]
-    pub fn statement(&self) -> String {
+    pub fn wording(&self) -> Wording {
         // An issue of version 0.1 has its whole text instead of parameters.
         if let Some(whole_text) = &self.params.text {
-            return whole_text.clone();
+            let (first, rest) = split_first_sentence(whole_text).unwrap_or((whole_text.as_str(), ""));
+            return Wording {
+                what_is_wrong: first.to_owned(),
+                what_to_do: rest.to_owned(),
+            };
         }
 
-        let (what_happened, advice) = template(self.code);
-        let mut parts = vec![self.fill_in(what_happened)];
+        let (problem, advice_of_code) = template(self.code);
+        let mut what_is_wrong = self.fill_in(problem);
 
         // A detail that is an error message goes into the technical text instead.
-        if let Some(detail) = &self.params.detail
-            && !self.code.quotes_error()
+        let mut detail = match &self.params.detail {
+            Some(detail) if !self.code.quotes_error() => as_sentence(detail),
+            _ => String::new(),
+        };
+
+        if detail_begins_with_problem(self.code)
+            && let Some((first, rest)) = split_first_sentence(&detail)
         {
-            parts.push(as_sentence(detail));
+            (what_is_wrong, detail) = (first.to_owned(), rest.to_owned());
         }
 
-        parts.push(advice.to_owned());
+        let advice = self.params.advice.as_deref().unwrap_or(advice_of_code);
+        let mut parts = vec![detail, advice.to_owned()];
 
         if let Some(erp_reference) = &self.params.erp_reference {
             // A question has to stay next to its answers.
-            let place = if self.offered_choices().is_empty() {
-                parts.len()
-            } else {
-                1
-            };
-            parts.insert(place, format!("The sale is {erp_reference}."));
+            let has_answers = self.code.is_question() || !self.offered_choices().is_empty();
+            let place = if has_answers { 0 } else { parts.len() };
+            parts.insert(place, format!("The sale is {erp_reference} in the ERP."));
         }
 
-        parts.retain(|part| !part.is_empty());
-        parts.join(" ")
+        Wording {
+            what_is_wrong,
+            what_to_do: paragraph(parts),
+        }
     }
 
-    /// What an administrator needs beyond the main text: a command to run, or the original error.
+    /// What an administrator needs beyond the main text: the original error, and a hint.
     #[must_use]
     pub fn technical_text(&self) -> Option<String> {
         // An issue of version 0.1 has one text, and that is its main text.
@@ -69,14 +91,15 @@ impl Issue {
             return None;
         }
 
-        if let Some(hint) = command_line_hint(self.code) {
-            return Some(as_sentence(hint));
+        let mut parts = Vec::new();
+        if self.code.quotes_error() {
+            parts.extend(self.params.detail.as_deref().map(as_sentence));
+        }
+        if let Some(hint) = hint_for_administrator(self.code) {
+            parts.push(as_sentence(&self.fill_in(hint)));
         }
 
-        if !self.code.quotes_error() {
-            return None;
-        }
-        self.params.detail.as_deref().map(as_sentence)
+        (!parts.is_empty()).then(|| paragraph(parts))
     }
 
     /// Replaces the placeholders of a template. `{amount}` becomes " (5.00 EUR)", or nothing if the
@@ -94,6 +117,19 @@ impl Issue {
     }
 }
 
+/// Joins sentences, and leaves out empty ones.
+fn paragraph(mut parts: Vec<String>) -> String {
+    parts.retain(|part| !part.is_empty());
+    parts.join(" ")
+}
+
+/// The first sentence with its full stop, and the rest. `None` if no sentence follows a full stop.
+fn split_first_sentence(text: &str) -> Option<(&str, &str)> {
+    let full_stop = text.find(". ")?;
+    let (first, rest) = text.split_at(full_stop + 1);
+    Some((first, rest.trim_start()))
+}
+
 /// Gives a text a capital first letter and, unless it is a question, exactly one full stop: "it is
 /// too high" becomes "It is too high."
 fn as_sentence(text: &str) -> String {
@@ -109,113 +145,144 @@ fn as_sentence(text: &str) -> String {
     format!("{capital}{rest}{full_stop}")
 }
 
-/// The command that helps an administrator with an issue. Few codes have one.
-fn command_line_hint(code: IssueCode) -> Option<&'static str> {
-    match code {
-        IssueCode::ShopKeyRevoked => Some("Run 'shop set' to issue a new key"),
-        IssueCode::UnknownStatus => {
-            Some("To always import this status, add it to 'bought' with 'shop set --settings'")
-        }
-        IssueCode::StockUnknown => Some("'stock preview' lists them all"),
-        IssueCode::PricesWaiting => Some("'prices preview' lists them all"),
-        IssueCode::PricesSkipped => Some("'prices preview' lists all that are skipped"),
-        _ => None,
-    }
+/// Whether the first sentence of the detail says what is wrong, with the figures. That sentence then
+/// replaces the general one of the code's template.
+fn detail_begins_with_problem(code: IssueCode) -> bool {
+    matches!(
+        code,
+        IssueCode::DeliveryDiffers
+            | IssueCode::NetSaleDiffers
+            | IssueCode::TaxDiffers
+            | IssueCode::PaymentDiffers
+            | IssueCode::InvoicingIncomplete
+    )
 }
 
-/// The two fixed parts of a code's main text: what has happened, and the advice. Only the first
-/// part may have [placeholders](Issue::fill_in). A part is empty where the issue's detail says it.
+/// What helps an administrator with an issue, such as a command. Few codes have a hint.
+fn hint_for_administrator(code: IssueCode) -> Option<&'static str> {
+    let hint = match code {
+        IssueCode::InternalError => "The service's log has the error under the trace {value}",
+        IssueCode::ShopKeyRevoked => "Run 'shop set' to issue a new key",
+        IssueCode::StaleSnapshot | IssueCode::PurchaseBackdated => "The shop's clock may be wrong",
+        IssueCode::UnknownStatus => {
+            "To always import this status, add it to 'bought' with 'shop set --settings'"
+        }
+        IssueCode::RefundReturnUnknown => {
+            "A shop that is connected without an API key raises this question for every refund"
+        }
+        IssueCode::StockUnknown => "'stock preview' lists them all",
+        IssueCode::PricesWaiting => "'prices preview' lists them all",
+        IssueCode::PricesSkipped => "'prices preview' lists all that are skipped",
+        _ => return None,
+    };
+    Some(hint)
+}
+
+/// The two fixed parts of a code's main text: one sentence about what is wrong, and the advice. Only
+/// the first part may have [placeholders](Issue::fill_in). The advice is empty where it depends on
+/// the order, and is therefore stored with the issue.
 fn template(code: IssueCode) -> (&'static str, &'static str) {
     use IssueCode as C;
 
-    const STOP_THE_GOODS: &str = "Stop the goods in the ERP, or ask the customer to return them.";
-    const IMPORT: &str = "If the order is to be delivered, import it.";
-    const BOOK_PAYMENT: &str = "Book the payment in the ERP by hand, unless the ERP has it.";
+    const IMPORT: &str = "If the order is to be delivered and the ERP does not have it, choose \
+                          Import. Otherwise choose Done.";
+    const CHANGE_BY_HAND: &str = "Make the change in the ERP by hand. Then choose Done.";
+    const BOOK_PAYMENT: &str =
+        "Book the payment in the ERP by hand, unless the ERP already has it. Then choose Done.";
     const STILL_WANTED: &str = "Is the order to be delivered?";
 
     match code {
         C::InternalError => (
-            "Internal error (trace {value}). It will be retried automatically.",
-            "Enter nothing in the ERP by hand: it would arrive twice. Done discards the webhook.",
+            "The service has failed to process a message from the shop, and keeps trying.",
+            "Enter nothing in the ERP by hand, because it would arrive twice. If this issue stays, \
+             ask your administrator to find the error. If you choose Done, the message is \
+             discarded.",
         ),
         C::ShopKeyRevoked => (
-            "The shop's key was revoked. Have an administrator issue a new one.",
-            "Enter nothing in the ERP by hand: it would arrive twice.",
+            "Messages from the shop wait, because the key with which the service records them was \
+             revoked.",
+            "Ask your administrator to issue a new key for the shop. Enter nothing in the ERP by \
+             hand, because it would arrive twice.",
         ),
         C::EventUnreadable => (
-            "The shop sent something that is not an order.",
-            "Have an administrator check its webhooks.",
+            "The shop has sent a message that cannot be read as an order.",
+            "Ask your administrator to check the shop's webhooks.",
         ),
         C::StaleSnapshot => (
-            "The shop sent {value} that a newer version of the order lacks. Was its clock put \
-             back?",
-            "Check the order in the shop and save it again.",
+            "The shop has reported {value} that its newest version of the order does not show.",
+            "Check the order in the shop, and save it again.",
         ),
         C::OrderIdReused => (
-            "The shop has given the id of an imported order to another order (status '{value}'). \
-             Was the shop restored from a backup?",
-            "Nothing about this id is sent to the ERP any more. To deliver the new order, create \
-             it again in the shop.",
+            "The shop has given this order's id to another order (status '{value}'), as happens \
+             after a restore from a backup.",
+            "The ERP gets nothing more about either order. If the new order is to be delivered, \
+             create it again in the shop. Then choose Done.",
         ),
         C::LostInShop => (
-            "The shop has lost {value}. Was it restored from a backup?",
+            "The shop has lost {value}, probably in a restore from a backup.",
             "",
         ),
         C::OrderUnreadable => (
             "The shop's order cannot be read.",
-            "Correct and save it in the shop.",
+            "Correct what the details name in the shop, and save the order. If you cannot, pass \
+             the details on to your administrator.",
         ),
         C::OrderIncomplete => (
-            "The shop sent the order without its details.",
-            "Check it in the shop, and save it again.",
+            "The shop has sent the order with parts missing.",
+            "Check the order in the shop, and save it again.",
         ),
         C::ImportRejected => (
-            "The order could not be imported.",
-            "Correct it in the shop, or the setting that is named.",
+            "The order could not be imported, so the ERP does not have it.",
+            "Correct what the details name in the shop, and save the order. If the details name a \
+             setting, ask your administrator to change it.",
         ),
         C::UnknownStatus => (
-            "The order has the custom status '{value}'. Was it purchased?",
-            "If so, import it. If not, choose Done.",
+            "The order is not imported, because the service does not know its status '{value}'.",
+            "If the customer has purchased it, choose Import. Otherwise choose Done.",
         ),
         C::PurchaseDateUnknown => (
-            "The checkout began before the first day of imports, and the purchase date is unknown.",
+            "The order is not imported, because it may have been purchased before the first day of \
+             imports.",
             IMPORT,
         ),
         C::PurchaseBackdated => (
-            "The shop reports a new purchase, but dates it before the first day of imports. Is its \
-             clock behind?",
+            "The order is not imported, because the shop reports it as new but dates it before the \
+             first day of imports.",
             IMPORT,
         ),
         C::DeletedBeforeImport => (
             "The order was purchased, and the shop deleted it before it was imported.",
-            "If it is to be delivered, restore it in the shop or create it again.",
+            "If the order is to be delivered, restore it in the shop or create it again. Otherwise \
+             choose Done.",
         ),
         C::MissingAfterRestore => (
-            "The shop has cancelled, refunded or deleted this order, and the restored backup does \
-             not contain it.",
-            "If the ERP has it, cancel it or write the credit note there.",
+            "The shop has cancelled, refunded or deleted this order, which the service may have \
+             lost in a restore from a backup.",
+            "Look for the order in the ERP. If the ERP has it, cancel the sale or write the credit \
+             note there. Then choose Done.",
         ),
         C::ImportUnconfirmed => (
-            "The order (now '{value}') was not imported, because an operator closed its issue. \
-             Does the ERP have it?",
-            "If not, import it. If it was entered by hand, make any change there too, and choose \
-             Done.",
+            "The order has changed in the shop (now '{value}'), and is not imported because \
+             someone closed its earlier issue.",
+            "Look for the order in the ERP. If it is not there, choose Import. If it was entered \
+             by hand, make the change there too, and choose Done.",
         ),
         C::OrderChanged => (
-            "The shop has changed the order: {value}.",
-            "Change it in the ERP by hand.",
+            "The shop has changed the order, and the ERP has not got that change: {value}.",
+            CHANGE_BY_HAND,
         ),
         C::ChangeConflict => (
-            "The shop has changed the order: {value}. It was also corrected here.",
-            "Check which version is right, and give the sale that version by hand.",
+            "The shop has changed an order that was also corrected here: {value}.",
+            "Check which version is right, and give the sale in the ERP that version by hand. Then \
+             choose Done.",
         ),
         C::ChangeReverted => (
-            "The shop has reverted its change of the order.",
-            "Revert it in the ERP by hand, too.",
+            "The shop has taken back a change that staff had made in the ERP by hand.",
+            "Take that change back in the ERP too. Then choose Done.",
         ),
         C::ChangeRejected => (
             "The ERP did not apply a change: {value}.",
-            "Make it in the ERP by hand.",
+            CHANGE_BY_HAND,
         ),
         C::OrderDeleted => (
             "The shop has deleted the order, which is still being delivered.",
@@ -229,69 +296,81 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "The order is active in the shop again, and is not reopened yet.",
             "",
         ),
-        C::PaymentFailed => ("The payment has failed in the shop.", ""),
+        C::PaymentFailed => (
+            "The payment has failed in the shop.",
+            "",
+        ),
         C::RefundedGoodsOpen => (
             "The shop has refunded goods that have not shipped, and the ERP still has them on the \
              delivery.",
-            "Remove them from the delivery, and make sure that they are credited only once.",
+            "Remove those goods from the delivery in the ERP, and check that they are credited \
+             only once. Then choose Done.",
         ),
         C::CancelRejected => (
             "The order is not to be delivered, but it could not be cancelled.",
-            "Then cancel the sale in the ERP. Reverse its invoice only as far as no refund is going \
-             to credit it.",
+            "Then cancel the sale in the ERP. Reverse only the part of its invoice that no refund \
+             is going to credit.",
         ),
         C::RefundedButShipped => (
             "The order is refunded in the shop, and goods have been shipped.",
-            STOP_THE_GOODS,
+            "Stop the goods in the ERP, or ask the customer to return them. Once you have the \
+             goods, cancel the sale in the ERP.",
         ),
         C::RefundedExceptGiftCard => (
-            "The shop has refunded all but what a gift card paid.",
-            "To stop the delivery, cancel the order here.",
+            "The shop has refunded all but what a gift card paid, so the order is not cancelled.",
+            "To stop the delivery, cancel the order here. Otherwise choose Done.",
         ),
         C::PaymentAwaitingOrder => (
             "The order is paid in the shop{amount}, but the ERP rejected the order.",
-            "Resolve the order; the payment follows.",
+            "Resend or close the rejected order on its page. The payment follows by itself once \
+             the ERP has the order.",
         ),
         C::PaymentAwaitingRefund => (
-            "The order is paid in the shop, and the amount depends on the date of a refund.",
-            "The payment follows when the shop responds.",
+            "The payment waits, because its amount depends on the date of a refund, which the shop \
+             has not told yet.",
+            "Book nothing by hand: the payment follows when the shop responds. If this issue \
+             stays, ask your administrator to check the connection to the shop.",
         ),
         C::PaymentMismatch => (
-            "The order is paid in the shop{amount}, with more than its total here or in another \
+            "The payment in the shop{amount} is more than the order's total here, or is in another \
              currency.",
             BOOK_PAYMENT,
         ),
         C::PaymentNotSent => (
-            "The order is paid in the shop{amount}, but the payment was not sent.",
+            "The order is paid in the shop{amount}, but the payment was not sent to the ERP.",
             BOOK_PAYMENT,
         ),
         C::RefundAwaitingDetails => (
-            "The shop has a refund{amount}, but its lines cannot be fetched.",
-            "This is retried automatically. Choose Done only if you book the refund yourself.",
+            "The shop has a refund{amount} that waits, because its lines cannot be fetched.",
+            "The service keeps trying. If this issue stays, pass the details on to your \
+             administrator. Choose Done only if you book the refund in the ERP yourself.",
         ),
         C::RefundNotSent => (
-            "The shop has a refund{amount} that was not sent.",
-            "Book it in the ERP by hand, unless the ERP has it. It gets no credit note as far as \
-             it returns an overpayment.",
+            "The shop has a refund{amount} that was not sent to the ERP.",
+            "Book the refund in the ERP by hand, unless the ERP already has it. Write no credit \
+             note for a part that only returns an overpayment. Then choose Done.",
         ),
         C::RefundsUnreadable => (
-            "The shop has {value} refunds of this order: too many, or one is unreadable.",
-            "Book those by hand that the ERP lacks. A refund gets no credit note as far as it \
-             returns an overpayment.",
+            "The order's refunds ({value} in all) are not sent to the ERP, because there are too \
+             many or one is unreadable.",
+            "Book the refunds that the ERP lacks by hand. Write no credit note for a part that \
+             only returns an overpayment. Then choose Done.",
         ),
         C::RefundsHidden => (
-            "The order is refunded and in the shop's trash, where refunds are hidden.",
-            "Restore it in the shop, so that the ERP gets the credit notes.",
+            "The order's refunds cannot be read, because the order is in the shop's trash.",
+            "Restore the order in the shop, so that the ERP gets the credit notes.",
         ),
         C::RefundMissing => (
-            "The order no longer lists a refund that was sent, and the shop cannot confirm that it \
-             was deleted.",
-            "This is retried automatically.",
+            "The shop no longer lists a refund that was sent to the ERP, and cannot confirm that \
+             it was deleted.",
+            "The service keeps asking the shop. If this issue stays, ask your administrator to \
+             check the connection to the shop.",
         ),
         C::RefundDeleted => (
-            "The shop has deleted its refund {value}.",
-            "Cancel its credit note in the ERP, or reverse it if it is posted. If the refund still \
-             waits at the desk, give it up there.",
+            "The shop has deleted its refund {value}, and the service cannot take that refund back \
+             in the ERP.",
+            "Cancel its credit note in the ERP, or reverse it if it is posted. If that refund has \
+             an issue of its own here, choose Abandon there. Then choose Done.",
         ),
         C::PaidNotRefunded => (
             "The customer has paid for something that is not delivered{amount}.",
@@ -299,47 +378,49 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         ),
         C::PaymentDue => (
             "The order was raised after its payment, and the rest is unpaid{amount}.",
-            "Collect it, and record it on the order's page. Done lets the order ship unpaid.",
+            "Collect the rest, and record it as a further payment. If you choose Done instead, the \
+             order may ship unpaid.",
         ),
         C::PaymentReversed => (
             "A payment was reversed, so the customer owes money again{amount}.",
-            "If that money comes after all, record it as a further payment. If it does not, and \
-             nothing has shipped, cancel the order. Done accepts the loss, and lets any open goods \
-             ship unpaid.",
+            "Will the customer pay that money?",
         ),
         C::PaymentInDoubt => (
-            "The order is paid and shipped, and has been put on hold. Is its payment disputed?",
-            "If the customer has taken the money back, record the reversal, and refund nothing. If \
-             the money stays with you, end the hold in the shop.",
+            "The order is paid and shipped, but the shop has put it on hold, as it does for a \
+             disputed payment.",
+            "Has the customer taken the money back?",
         ),
         C::RefundMayBeReversal => (
-            "A payment was reversed, and the shop also has the refund {value}{amount}, which is \
-             not known to have gone through the gateway.",
+            "A payment was reversed, and the shop's refund {value}{amount} may be the same money.",
             "Does that refund only record the reversal, or has the customer got both?",
         ),
         C::RefundNotReturned => (
             "The customer has not got the money of the refund {value}{amount}.",
-            "Return it by bank or in the payment provider's dashboard, and then say which. Make no \
-             second refund in the shop: it would be credited too.",
+            "Return the money by bank or in the payment provider's dashboard, and then choose how \
+             it went back. Make no second refund in the shop, because it would be credited too.",
         ),
         C::RefundReturnUnknown => (
-            "The shop does not say that the gateway has returned the refund {value}{amount}, so \
-             its payout is not booked.",
-            "A shop without an API key never says so, and needs one to spare you this question. \
-             How did the customer get that money?",
+            "The refund {value}{amount} is not booked as paid out, because the shop does not say \
+             how its money went back.",
+            "How did the customer get that money?",
         ),
-        C::GoodsStopped => ("The order may not ship: {value}.", STILL_WANTED),
+        C::GoodsStopped => (
+            "The order may not ship: {value}.",
+            STILL_WANTED,
+        ),
         C::RefundedGoodsUnclear => (
             "The shop has refunded {value}, and only a part of that line has shipped.",
-            "Is the refund for delivered goods, such as a broken piece, or for goods that have not \
-             left? Until you answer, it counts for goods that have not left.",
+            "Until you answer, the refund counts for goods that have not left. Is it for those, or \
+             for delivered goods, such as a broken piece?",
         ),
         C::GoodsReturned => (
-            "The ERP has received the return {value}.",
+            "The ERP has received the return {value}, and those goods are neither refunded nor \
+             sent again.",
             "What does the customer get for those goods?",
         ),
         C::SaleMissing => (
-            "The ERP does not show a sale for this order. It was deleted, or lost in a restore.",
+            "The ERP does not show a sale for this order any more, as after a deletion or a \
+             restore from a backup.",
             "",
         ),
         C::ReopenedInErp => (
@@ -348,18 +429,21 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         ),
         C::CancelledInErp => (
             "The sale is cancelled in the ERP, which does not say whether goods have left.",
-            "If none have, cancel the order. Otherwise refund in the shop what the customer does \
-             not keep.",
+            "Have goods left the warehouse?",
         ),
         C::CancelledAfterShipping => (
             "The sale is cancelled in the ERP, but goods have been shipped.",
             "Does the customer keep them?",
         ),
         C::ShipmentMissing => (
-            "The ERP had shipped {value}, and no longer shows that. Was it restored from a backup?",
+            "The ERP had shipped {value}, and no longer shows that, as after a restore from a \
+             backup.",
             "Do not send those goods again. Mark them as shipped on the delivery in the ERP.",
         ),
-        C::DeliveryDiffers => ("", ""),
+        C::DeliveryDiffers => (
+            "The shop and the ERP disagree about whether the order may ship.",
+            "",
+        ),
         C::ShortDelivery => (
             "The ERP has not shipped {value}, and has no delivery for it.",
             "",
@@ -369,47 +453,68 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "",
         ),
         C::InvoiceMissing => (
-            "The ERP had posted the invoice {value}, and no longer has it. Was it restored from a \
-             backup?",
-            "The customer may have that invoice, so the service makes no new one. Invoice the sale \
-             in the ERP with the same number and date, and do not send it. If that number is \
-             taken, use the next one.",
+            "The ERP had posted the invoice {value}, and no longer has it, as after a restore from \
+             a backup.",
+            "Invoice the sale in the ERP with the same number and date, or with the next number if \
+             that one is taken. Do not send the invoice, because the customer may have it already.",
         ),
-        C::NetSaleDiffers => ("The ERP's books differ from the order{amount}.", ""),
-        C::TaxDiffers => ("The tax in the ERP differs from the order.", ""),
+        C::NetSaleDiffers => (
+            "The ERP's books differ from the order{amount}.",
+            "",
+        ),
+        C::TaxDiffers => (
+            "The tax in the ERP differs from the order.",
+            "",
+        ),
         C::SettingMissing => (
             "Invoices stay drafts, because {value}.",
-            "Have an administrator make the setting. The service then posts those drafts by \
-             itself.",
+            "Ask your administrator to make the setting that the details describe. The service \
+             then posts those drafts by itself.",
         ),
-        C::PaymentDiffers => ("The payments in the ERP differ from the order.", ""),
-        C::InvoicingIncomplete => ("The order cannot be invoiced automatically.", ""),
-        C::InvoiceNotSent => ("The customer has not received {value}.", ""),
-        C::PayoutStopped => ("A refund is not booked as paid out.", ""),
+        C::PaymentDiffers => (
+            "The payments in the ERP differ from the order.",
+            "",
+        ),
+        C::InvoicingIncomplete => (
+            "The order cannot be invoiced automatically.",
+            "",
+        ),
+        C::InvoiceNotSent => (
+            "The customer has not received {value}.",
+            "",
+        ),
+        C::PayoutStopped => (
+            "A refund{amount} is not booked as paid out.",
+            "",
+        ),
         C::ReportInvalid => (
-            "The ERP's report of this sale is invalid, so the order is not checked.",
-            "Have the ERP's receiver corrected. The order is then checked again.",
+            "The order is not checked, because the ERP's report of its sale is invalid.",
+            "Ask your administrator to have the ERP's report corrected as the details say. The \
+             order is then checked again.",
         ),
         C::ParcelNotRecorded => (
             "The parcel {value} did not reach the shop.",
-            "Enter it in the shop by hand.",
+            "Enter the parcel and its tracking number in the shop by hand. Then choose Done.",
         ),
         C::ApiKeyNotReceived => (
-            "The shop's host does not pass our API key on to the shop.",
-            "Have an administrator correct that. Until then, orders arrive only by webhook, and \
-             refunds and shipment notices wait. Nothing is lost.",
+            "The service cannot fetch orders from the shop, because the shop's host does not pass \
+             our API key on.",
+            "Ask your administrator to have the host pass the key on. Until then, only the orders \
+             that the shop sends by itself arrive, and refunds and shipment notices wait. Nothing \
+             is lost.",
         ),
         C::OrderNotListed => (
-            "The shop crashes when it lists {value}, so that order or its last change may be \
-             missing here.",
-            "Have an administrator repair the shop: the order then arrives by itself. Choose Done \
-             only if it is not to be delivered, or if you have entered it by hand.",
+            "An order or its last change may be missing here, because the shop crashes when it \
+             lists {value}.",
+            "Ask your administrator to repair the shop, and the order then arrives by itself. \
+             Choose Done only if the order is not to be delivered, or if you have entered it by \
+             hand.",
         ),
         C::CheckoutFieldUnread => (
-            "The checkout has the field {value} and does not reach the ERP.",
-            "If that is what it holds, enter it in the ERP by hand, for this order and for later \
-             ones, until an administrator has added the field to the shop's settings. Later orders \
-             raise no issue for this field.",
+            "The ERP does not get the checkout field {value}.",
+            "If the field holds that, ask your administrator to add it to the shop's settings. \
+             Until then, enter it in the ERP by hand, also for later orders, which raise no such \
+             issue. Then choose Done.",
         ),
         C::StockUnknown => (
             "The stock of some products is not synced ({value} in all).",
@@ -417,16 +522,19 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         ),
         C::StockRejected => (
             "The shop does not show the new stock of some products ({value} in all).",
-            "Each round tries again.",
+            "The service keeps trying. If this issue stays, ask your administrator to remove the \
+             cause that the list names.",
         ),
         C::PricesWaiting => (
             "Some prices have changed in the ERP, and wait for your approval ({value} in all).",
-            "If one is wrong, correct it in the ERP, and the next round asks again. Are they all \
-             right?",
+            "If a price is wrong, correct it in the ERP, and the service asks again. Are all these \
+             prices right?",
         ),
         C::PricesSkipped => (
-            "Some products do not get their price from the ERP ({value} in all).",
-            "They keep the price that they have in the shop. Each round tries again.",
+            "Some products do not get their price from the ERP, and keep the one in the shop \
+             ({value} in all).",
+            "Correct what the list names, in the ERP or in the shop. The prices then follow by \
+             themselves.",
         ),
     }
 }
@@ -436,37 +544,44 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_and_errors_are_not_in_the_main_text() {
-        for &code in IssueCode::ALL {
-            let text = Issue::new(code).main_text();
-            assert!(
-                !["--", "'shop ", "'erp ", "'stock "]
-                    .iter()
-                    .any(|command| text.contains(command)),
-                "{text}"
-            );
-        }
+    fn an_error_is_not_in_the_main_text() {
         let issue = Issue::new(IssueCode::ChangeRejected)
             .value("a new line")
             .detail("psycopg2 error");
+
         assert_eq!(
             issue.main_text(),
-            "The ERP did not apply a change: a new line. Make it in the ERP by hand."
+            "The ERP did not apply a change: a new line. Make the change in the ERP by hand. Then \
+             choose Done."
         );
         assert_eq!(issue.technical_text().unwrap(), "Psycopg2 error.");
     }
 
     #[test]
-    fn a_text_is_rendered_from_code_and_parameters() {
+    fn the_figures_of_a_difference_are_its_first_sentence() {
+        let issue = Issue::new(IssueCode::NetSaleDiffers)
+            .detail("the net sale is 5.00 EUR in the shop and 4.00 EUR in the ERP. Why?")
+            .choices(&[("By mistake", "undo it")])
+            .erp_reference(Some("S1"));
+
+        let wording = issue.wording();
+        assert_eq!(
+            wording.what_is_wrong,
+            "The net sale is 5.00 EUR in the shop and 4.00 EUR in the ERP."
+        );
+        assert_eq!(wording.what_to_do, "The sale is S1 in the ERP. Why?");
+    }
+
+    #[test]
+    fn an_issues_own_advice_replaces_that_of_its_code() {
         let euro = crate::money::Currency::from_code("EUR").unwrap();
         let issue = Issue::new(IssueCode::RefundNotSent)
             .amount(5.into(), euro)
-            .detail("it is too high");
+            .advice("Wait.");
+
         assert_eq!(
             issue.text(),
-            "The shop has a refund (5.00 EUR) that was not sent. It is too high. Book it in the \
-             ERP by hand, unless the ERP has it. It gets no credit note as far as it returns an \
-             overpayment."
+            "The shop has a refund (5.00 EUR) that was not sent to the ERP. Wait."
         );
     }
 }

@@ -12,7 +12,7 @@ use model::ledger::{Books, Document, DocumentKind, Fulfilment, Ledger, Stop};
 use rust_decimal::Decimal;
 
 use super::differences::format_money;
-use crate::issues::Choice;
+use crate::issues::{Choice, OrderForm};
 
 /// What an operator should do to end a difference. Each variant's comment says when it applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -246,6 +246,24 @@ impl Advice {
         }
     }
 
+    /// The forms on the order's page that the advice names.
+    #[must_use]
+    pub fn forms(self, ledger: &Ledger) -> &'static [OrderForm] {
+        // Only the shop reports an order's first payment, and every form follows that payment.
+        if ledger.paid().is_zero() {
+            return &[];
+        }
+
+        match self {
+            Advice::InvoiceAgainOrRefund | Advice::RefundOrCancelCredit => {
+                &[OrderForm::ReturnedMoney]
+            }
+            Advice::BookMissingMoney | Advice::AssignBooking => &[OrderForm::Reversal],
+            Advice::RecordPayment => &[OrderForm::FurtherPayment],
+            _ => &[],
+        }
+    }
+
     /// The text of the advice, and its choices. `{gap}` stands for the size of the difference, and
     /// `{credit}` for what the shop has refunded without quantities. The other placeholders are
     /// steps that depend on the documents.
@@ -266,11 +284,11 @@ impl Advice {
         );
         const RETURNED: (&str, &str) = (
             "The customer has got that money",
-            "record it on the order's page as returned outside the shop",
+            "record it here as returned outside the shop",
         );
         const CHARGED_BACK: (&str, &str) = (
             "A chargeback, or a payment that never came",
-            "record the reversal on the order's page",
+            "record the reversal here",
         );
 
         match self {
@@ -278,7 +296,7 @@ impl Advice {
                 "Have staff entered the sale by hand?",
                 &[
                     ENTERED_BY_HAND,
-                    ("No", "have an administrator export the order again"),
+                    ("No", "ask your administrator to export the order again"),
                 ],
             ),
             Advice::EnterSale => (
@@ -324,9 +342,12 @@ impl Advice {
                  confirming the sale or making its delivery.",
                 &[],
             ),
-            Advice::ShipOrRefund => ("What about those goods?", &[SHIP, REFUND_GOODS, DELIVERED]),
+            Advice::ShipOrRefund => (
+                "Which of these is true of the missing goods?",
+                &[SHIP, REFUND_GOODS, DELIVERED],
+            ),
             Advice::ShipOrRemove => (
-                "What about those goods?",
+                "Which of these is true of the missing goods?",
                 &[
                     (
                         "The {credit} that are refunded were for them",
@@ -347,7 +368,8 @@ impl Advice {
                     ),
                     (
                         "As a gift or a replacement",
-                        "accept the difference, once the ERP charges nothing for them",
+                        "make sure that the ERP charges nothing for them, and then accept the \
+                         difference",
                     ),
                     (
                         "The customer has bought them",
@@ -356,14 +378,14 @@ impl Advice {
                     ),
                 ],
             ),
-            Advice::ReverseInvoice => ("The order is cancelled, so {remove_charge}.", &[]),
+            Advice::ReverseInvoice => ("The order is cancelled, so {remove_charge} in the ERP.", &[]),
             Advice::CancelCredit => (
-                "The credit notes are {gap} too high, so {remove_credit}.",
+                "The credit notes are {gap} too high, so {remove_credit} in the ERP.",
                 &[],
             ),
             Advice::CreditedTwice => (
-                "That is the price of the returned goods, which both the ERP and the refund have \
-                 credited, so {remove_credit}.",
+                "Both the ERP and the refund have credited the returned goods, so {remove_credit} \
+                 in the ERP.",
                 &[],
             ),
             Advice::InvoiceAgainOrRefund => (
@@ -379,10 +401,10 @@ impl Advice {
                 &[("By mistake", "{remove_credit}"), REFUND, RETURNED],
             ),
             Advice::AddCredit => (
-                "The credit notes are {gap} lower than the refunds. Have staff written that credit \
-                 note apart from the sale?",
+                "The credit notes are {gap} lower than the refunds. Have staff written a credit \
+                 note for that amount which is not linked to the sale?",
                 &[
-                    ("Yes", "give it the sale's number as its source"),
+                    ("Yes", "give that credit note the sale's number as its source"),
                     (
                         "No",
                         "write a credit note of {gap} with the refund's tax, and with the sale's \
@@ -402,8 +424,8 @@ impl Advice {
                     ("The shop's", "{undo_change}"),
                     (
                         "The ERP's",
-                        "edit the order in the shop to match, because a refund alone would be \
-                         credited on top",
+                        "edit the order in the shop to match, and do not just refund the \
+                         difference, which would be credited a second time",
                     ),
                 ],
             ),
@@ -459,9 +481,9 @@ impl Advice {
                 ],
             ),
             Advice::MovePayment => (
-                "Post a journal entry with the sale's number as its reference, which moves that \
-                 amount from the one customer's receivable account to that of the invoice's \
-                 customer.",
+                "Ask your accountant to post a journal entry that moves this amount from the other \
+                 customer's receivable account to that of the invoice's customer. Its reference \
+                 must be the sale's number.",
                 &[],
             ),
         }
@@ -474,7 +496,7 @@ fn record_payment(ledger: &Ledger) -> &'static str {
         return "mark the order as paid in the shop";
     }
 
-    "record it on the order's page, with a method that the service does not book"
+    "record it here as a further payment, with a method that the service does not book"
 }
 
 /// The steps that correct the ERP's documents. A draft can be cancelled or changed, and a posted

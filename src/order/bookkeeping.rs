@@ -305,21 +305,23 @@ fn ask_how_returned(refund_id: &str, amount: Decimal, ledger: &Ledger) -> Option
 fn advice(obstacle: &Obstacle, ledger: &Ledger, sale: &Sale) -> String {
     let advice = match obstacle {
         Obstacle::DraftInvoice => {
-            "Its invoice is a draft that staff have made or reset. Correct and post it."
+            "The invoice is a draft that staff have made or reset. Correct it in the ERP, and post \
+             it."
         }
         Obstacle::PartlyInvoiced if credits_deleted_refund(ledger, sale) => {
-            "The shop has deleted a refund whose credit note is posted. Reverse that credit note."
+            "The shop has deleted a refund whose credit note is posted. Reverse that credit note \
+             in the ERP."
         }
         Obstacle::PartlyInvoiced => {
-            "It is no longer invoiced in full. Invoice the rest in the ERP."
+            "The order is no longer invoiced in full. Invoice the rest in the ERP."
         }
         Obstacle::NotInvoiced if has_unlinked_invoice(sale) => {
-            "It has shipped, and staff have written an invoice for it apart from the sale. Make no \
-             second one, and choose Done."
+            "The order has shipped, and staff have written an invoice for it that is not linked to \
+             the sale. Make no second one, and choose Done."
         }
         Obstacle::NotInvoiced => {
-            "It has shipped, and its sale has no invoice. Check the delivered quantities, and \
-             invoice it in the ERP."
+            "The order has shipped, and its sale has no invoice. Check the delivered quantities in \
+             the ERP, and invoice the sale."
         }
         Obstacle::DraftCreditNote if ledger.balance().is_below_credits() => {
             "The order was reduced below its refunds, so the service cannot check its draft credit \
@@ -327,7 +329,7 @@ fn advice(obstacle: &Obstacle, ledger: &Ledger, sale: &Sale) -> String {
         }
         // This issue is raised only if the books agree with that draft, so the draft is needed.
         Obstacle::DraftCreditNote => {
-            "A credit note that staff have made or reset is still a draft. Post it."
+            "A credit note that staff have made or reset is still a draft. Post it in the ERP."
         }
         Obstacle::NoEmailAddress { .. } => {
             "The customer has no valid e-mail address in the ERP. Enter one there and choose Check \
@@ -363,8 +365,8 @@ fn advice(obstacle: &Obstacle, ledger: &Ledger, sale: &Sale) -> String {
             let next_step = pay_out_by_hand(refund_id, *amount, ledger, sale);
             return format!(
                 "It went back by bank, but the service has booked it in the payment's journal. \
-                 Cancel or reverse that booking, and stop there if the ERP has the right one. \
-                 {next_step}"
+                 Cancel or reverse that booking, and stop there if the ERP already has the bank's \
+                 payout. {next_step}"
             );
         }
     };
@@ -379,7 +381,7 @@ fn choices(obstacle: &Obstacle) -> &'static [(&'static str, &'static str)] {
     }
 
     &[
-        ("Yes", "give it the sale's number as its memo"),
+        ("Yes", "give that booking the sale's number as its memo"),
         (
             "No",
             "match it with what it belongs to, so that the service can book the refund",
@@ -454,8 +456,17 @@ pub fn issue_of_missing_step(step: &Booking, ledger: &Ledger, sale: &Sale) -> Is
         Booking::Send { .. } => (IssueCode::InvoiceNotSent, "Send it in the ERP.".to_owned()),
     };
 
+    let task = match step {
+        Booking::CreateInvoice => "create the invoice",
+        Booking::ApplySettings { .. } => "correct the draft invoice",
+        Booking::AddRounding { .. } | Booking::Post { .. } => "post a draft",
+        Booking::Match(_) => "match the order's documents with its money",
+        Booking::PayOut(_) => "book the payout",
+        Booking::Send { .. } => "have the document mailed",
+    };
+
     // The step is the subject, so an issue that an operator has closed earlier does not hide it.
-    let detail = format!("The service has tried once, and does not try again. {advice}");
+    let detail = format!("The service could not {task}, and does not try again. {advice}");
     let issue = match step {
         Booking::PayOut(payout) => decision::issue_about_amount(code, payout.amount, ledger),
         Booking::Send { document } => Issue::new(code).value(number_of(document, sale)),

@@ -11,7 +11,7 @@ use rust_decimal::Decimal;
 
 use super::money_issues;
 use crate::connectors::{Capabilities, DesiredState, MessageType};
-use crate::issues::{Issue, IssueCode, IssueList, IssueState};
+use crate::issues::{Issue, IssueCode, IssueList, IssueState, OrderForm};
 use crate::money::{Currency, exact};
 
 /// The subject of [`IssueCode::CancelRejected`] if an operator, and not the shop, has cancelled.
@@ -284,9 +284,10 @@ pub fn ask_operator(issues: &mut IssueList, issue: Issue) {
 
 /// Ends the issues of earlier rejected changes, now that the ERP has applied a later one.
 ///
-/// An ERP that follows the desired state has then applied the whole order. Any other ERP has the
-/// current lines and total, so an issue stays open if it lists anything else, such as a new address.
-pub fn on_amended(issues: &mut IssueList, erp: Capabilities) {
+/// After an amendment, an ERP that follows the desired state has the whole order. Any other ERP has
+/// the current lines and total, so an issue stays open if it lists anything else, such as a new
+/// address.
+pub fn on_amended(issues: &mut IssueList, erp: Capabilities, applied: MessageType) {
     issues.end(|issue| {
         if issue.code != IssueCode::ChangeRejected {
             return false;
@@ -295,6 +296,11 @@ pub fn on_amended(issues: &mut IssueList, erp: Capabilities) {
         // Edits do not reach an ERP that accepts only holds, so only a rejected hold can end.
         let changes = &issue.params.changes;
         if !erp.amends {
+            return changes.is_empty();
+        }
+
+        // A receiver accepts a hold or a release even if it still cannot make an earlier edit.
+        if erp.follows_desired_state && applied != MessageType::OrderAmended {
             return changes.is_empty();
         }
 
@@ -336,6 +342,10 @@ pub fn on_books_agree(issues: &mut IssueList, erp: Capabilities) {
 pub fn hold_not_applied(reason: &str) -> Issue {
     Issue::new(IssueCode::ChangeRejected)
         .value("the goods were to be stopped or released")
+        .advice(
+            "See on the order's page whether the order may ship. Stop or release its delivery in \
+             the ERP by hand, and then choose Done.",
+        )
         .detail(reason)
 }
 
@@ -387,11 +397,11 @@ pub fn check_repayment(issues: &mut IssueList, event: &LedgerEvent, ledger: &Led
     let question = issue_about_amount(CODE, repaid, ledger)
         .subject(UNCONFIRMED)
         .detail(
-            "This was closed, and a new refund in the shop now counts as returning it. Had it \
-             already been returned in another way?",
+            "Someone has closed the issue about that money, and the shop has now refunded it. Had \
+             the money already been returned in another way?",
         )
         .choices(&[
-            ("Yes", "record that on the order's page"),
+            ("Yes", "record it here as returned outside the shop"),
             ("No", "choose Done"),
         ]);
     issues.raise(question);
@@ -498,8 +508,8 @@ pub fn cancel_declined(ledger: &Ledger) -> Option<Issue> {
         return None;
     }
 
-    let reason = "The ERP does not cancel it, and the shop has not been told. \
-                  Done gives the cancellation up, and lets the rest ship.";
+    let reason = "The ERP does not cancel it, and the shop has not been told. If the rest is to \
+                  ship after all, choose Done, which gives the cancellation up.";
     Some(cancel_rejected(reason, ledger).subject(BY_OPERATOR))
 }
 
@@ -512,7 +522,8 @@ pub fn client_cancel_declined(ledger: &Ledger) -> Option<Issue> {
         return None;
     }
 
-    let reason = "The ERP does not cancel it. If the rest is to ship after all, reopen the order.";
+    let reason = "The ERP does not cancel it. If the rest is to ship after all, reopen the order \
+                  in the shop.";
     Some(cancel_rejected(reason, ledger).subject(BY_CLIENT))
 }
 
@@ -525,9 +536,9 @@ pub fn cancel_rejected(reason: &str, ledger: &Ledger) -> Issue {
         .goods()
         .all(|(line, goods)| line.line_id.is_some() && goods.kept().is_zero());
     let about_goods = if ledger.returns().is_some() && customer_keeps_nothing {
-        "The goods have come back."
+        "The goods have come back. To cancel the order, first stop any open delivery in the ERP."
     } else {
-        "Stop the goods in the ERP, or ask the customer to return them."
+        "To cancel the order, first stop the goods in the ERP, or ask the customer to return them."
     };
 
     let reason = reason.trim_end_matches('.');
@@ -543,11 +554,10 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
     const REFUND: (&str, &str) = ("The customer is to get it back", "refund it in the shop");
     const RETURNED: (&str, &str) = (
         "It was returned outside the shop",
-        "record that on the order's page",
+        "record that here",
     );
     const CHARGED_BACK: (&str, &str) = (
-        "It was charged back",
-        "record the reversal on the order's page",
+        "It was charged back", "record the reversal here",
     );
     const REOPEN: (&str, &str) = (
         "The cancellation is a mistake",
@@ -580,7 +590,7 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
     }
 
     if !ledger.state().is_cancelled() {
-        let detail = "The order was reduced after its payment. What about that money?";
+        let detail = "The order was reduced after its payment. Which of these is true of that money?";
         return Some(issue.detail(detail).choices(&[REFUND, RETURNED]));
     }
 
@@ -591,7 +601,9 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
         return None;
     }
 
-    let issue = issue.detail("The order is cancelled. What about that money?");
+    let issue = issue
+        .detail("The order is cancelled. Which of these is true of that money?")
+        .forms(&[OrderForm::ReturnedMoney, OrderForm::Reversal]);
     Some(issue.choices(&[REFUND, RETURNED, CHARGED_BACK, REOPEN]))
 }
 
@@ -665,14 +677,21 @@ fn goods_stopped(issues: &IssueList, ledger: &Ledger, erp: Capabilities) -> Opti
         .value(reason);
     let about_goods = where_goods_are(ledger, erp);
     if money_issues::may_be_disputed(ledger) {
+        let issue = issue.choices(&[
+            (
+                "No, and the order is to be delivered",
+                "resume the order in the shop",
+            ),
+            ("No, and it is not to be delivered", "cancel the order"),
+        ]);
         return Some(money_issues::offering_reversal(issue, about_goods, ledger));
     }
 
     // Resuming a fully refunded order releases nothing.
     if stop == Stop::Refunded {
         return Some(issue.detail(about_goods).choices(&[
-            ("Yes", "cancel it, and create a new order in the shop"),
-            ("No", "cancel it"),
+            ("Yes", "cancel this order, and create a new one in the shop"),
+            ("No", "cancel the order"),
         ]));
     }
 
@@ -684,10 +703,10 @@ fn where_goods_are(ledger: &Ledger, erp: Capabilities) -> &'static str {
     if ledger.fulfilment() == Fulfilment::Shipped {
         "The goods have already left."
     } else if erp.can_stop_goods() {
-        "The goods wait."
+        "The goods wait in the warehouse."
     } else {
-        "This kind of ERP cannot hold goods: stop the delivery there by hand, and release it \
-         afterwards."
+        "This kind of ERP cannot hold goods: stop the delivery there by hand, and release it once \
+         the order may ship."
     }
 }
 

@@ -380,7 +380,9 @@ fn issue_about(
     let advice = if code == IssueCode::TaxDiffers {
         Some(tax_issues::advice(comparison, ledger))
     } else {
-        advice(first, comparison, ledger).map(|advice| advice.text(first, comparison, ledger))
+        let advice = advice(first, comparison, ledger);
+        issue = issue.forms(advice.map(|one| one.forms(ledger)).unwrap_or_default());
+        advice.map(|advice| advice.text(first, comparison, ledger))
     };
     if let Some(advice) = advice {
         sentences.push(advice.text);
@@ -470,8 +472,8 @@ fn state_unassigned_money(comparison: &Comparison, ledger: &Ledger) -> Vec<Strin
             "from"
         };
         sentences.push(format!(
-            "That includes {number}, which books {amount} {direction} this customer, and names no \
-             order."
+            "The ERP's figure includes {number}, which books {amount} {direction} this customer, \
+             and names no order."
         ));
 
         if !booking.also_fits.is_empty() {
@@ -525,7 +527,7 @@ fn state_figures(difference: &Difference, ledger: &Ledger) -> Option<String> {
         // The text of the issue's code lists what is lost.
         DifferenceKind::LostShipment | DifferenceKind::LostInvoice => return None,
         // The other figures are quantities of goods.
-        _ => format!("Of '{name}' the customer gets {shop} by the shop and {erp} by the ERP."),
+        _ => format!("The shop expects {shop} of '{name}', and the ERP delivers {erp}."),
     };
     Some(sentence)
 }

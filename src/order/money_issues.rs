@@ -13,7 +13,7 @@ use rust_decimal::Decimal;
 use super::decision::issue_about_amount;
 use super::differences::format_money;
 use crate::connectors::Capabilities;
-use crate::issues::{Issue, IssueCode, IssueList};
+use crate::issues::{Choice, Issue, IssueCode, IssueList, PAYS_AFTER_ALL, TAKEN_BACK};
 use crate::money::{Currency, exact};
 
 /// Raises the issue of a paid order that goes on hold after it has shipped, and ends that issue
@@ -69,13 +69,16 @@ pub(super) fn stop_to_report(issues: &IssueList, ledger: &Ledger) -> Option<Stop
     Some(stop)
 }
 
-/// Gives the issue of a paid order the `detail`, followed by the offer to record a reversal. The
-/// issue's amount is what the customer could have taken back.
+/// Gives the issue of a paid order the `detail`, and asks whether the customer has taken the money
+/// back. The issue's own choices are those for "No". Its amount is what could have been taken back.
 #[must_use]
 pub fn offering_reversal(issue: Issue, detail: &str, ledger: &Ledger) -> Issue {
-    let issue = issue.detail(&format!(
-        "{detail} If the customer has taken the money back, record the reversal, and refund nothing."
-    ));
+    let mut issue = issue
+        .detail(detail)
+        .advice("Has the customer taken the money back?");
+
+    let (answer, step) = TAKEN_BACK;
+    issue.params.choices.insert(0, Choice::new(answer, step));
 
     match Currency::from_code(&ledger.order().currency) {
         Some(currency) => issue.amount(ledger.balance().net_paid(), currency),
@@ -151,6 +154,19 @@ fn payment_reversed(ledger: &Ledger, about_goods: &str) -> Option<Issue> {
     }
 
     let issue = issue_about_amount(IssueCode::PaymentReversed, amount, ledger);
+
+    let can_be_cancelled = ledger.state().is_active() && ledger.fulfilment() == Fulfilment::Open;
+    if can_be_cancelled {
+        return Some(issue.detail(about_goods).choices(&[
+            PAYS_AFTER_ALL,
+            ("No", "cancel the order"),
+            (
+                "No, but the goods are to ship unpaid",
+                "choose Done, which accepts the loss",
+            ),
+        ]));
+    }
+
     Some(issue.detail(about_goods))
 }
 
@@ -220,7 +236,7 @@ fn warn_of_won_dispute(question: Issue, ledger: &Ledger) -> Issue {
 
     question.detail(
         "If that refund only records a chargeback whose money has since come back to you, return \
-         nothing, and delete the refund in the shop. Otherwise the customer is owed that money.",
+         nothing, and delete the refund in the shop. Otherwise do the following.",
     )
 }
 

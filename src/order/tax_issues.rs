@@ -128,7 +128,7 @@ fn goal(comparison: &Comparison, ledger: &Ledger) -> String {
 pub(super) fn issue_of_flaw(kind: DocumentKind, flaw: &Flaw, ledger: &Ledger) -> Issue {
     let money = |amount: &Decimal| format_money(*amount, ledger);
     let draft = match kind {
-        DocumentKind::Invoice => "Its invoice stays a draft",
+        DocumentKind::Invoice => "The invoice stays a draft",
         DocumentKind::CreditNote => "A credit note stays a draft",
     };
 
@@ -138,7 +138,8 @@ pub(super) fn issue_of_flaw(kind: DocumentKind, flaw: &Flaw, ledger: &Ledger) ->
         Flaw::Total { expected, found } => (
             "",
             format!(
-                "{draft}: the ERP has {} where the shop has {}. Correct and post it.",
+                "{draft}: the ERP has {} where the shop has {}. Correct the draft in the ERP, and \
+                 post it.",
                 money(found),
                 money(expected),
             ),
@@ -150,8 +151,8 @@ pub(super) fn issue_of_flaw(kind: DocumentKind, flaw: &Flaw, ledger: &Ledger) ->
         } => (
             "tax",
             format!(
-                "{draft}: the tax at {rate} % is {} in the shop and {} in the ERP. Correct and \
-                 post it.",
+                "{draft}: the tax at {rate} % is {} in the shop and {} in the ERP. Correct the \
+                 draft in the ERP, and post it.",
                 money(expected),
                 money(found),
             ),
@@ -159,8 +160,9 @@ pub(super) fn issue_of_flaw(kind: DocumentKind, flaw: &Flaw, ledger: &Ledger) ->
         Flaw::OtherBuyer { addressee } => (
             "buyer",
             format!(
-                "{draft}: it is addressed to {addressee}, who is not the order's buyer. Give it \
-                 the right customer, or post it yourself if that is meant."
+                "{draft}: it is addressed to {addressee}, who is not the order's buyer. Give the \
+                 draft the right customer in the ERP. If the address is intended, post the draft \
+                 yourself."
             ),
         ),
         Flaw::NoVatNumber { country } => (

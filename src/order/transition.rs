@@ -277,7 +277,7 @@ impl<'a> OrderOfMessage<'a> {
             (_, State::Delivered) if message_type.is_change() => {
                 let erp = connectors::capabilities(self.db, tenant_id)?;
                 issues::of_erp::update(self.db, tenant_id, row, |issues| {
-                    decision::on_amended(issues, erp);
+                    decision::on_amended(issues, erp, message_type);
                 })?;
             }
             (_, State::Rejected) if message_type.is_change() => {

@@ -28,6 +28,7 @@ use crate::{connectors, issues, workers};
 pub mod plan;
 mod poll;
 mod process;
+mod restored_shop;
 mod staleness;
 
 /// How often to check for shops whose poll is due.

@@ -1,4 +1,4 @@
-//! Copies stock levels from the ERP to shops. `docs/guides/stock.md` states the promise.
+//! Copies stock levels from the ERP to shops. `docs/concepts/stock.md` states the promise.
 //!
 //! A round reads the shop's quantities, then the shop's new orders, then what the ERP does not
 //! count yet, then the ERP. In this order, a sale that moves on in between is counted twice rather
@@ -446,7 +446,8 @@ impl StockSyncer {
             .map(|(sku, reason)| format!("{sku} ({reason})"))
             .collect::<Vec<_>>()
             .join(", ");
-        // An operator who has closed the issue gets a new one when the list changes.
+        // An operator who has closed the issue gets a new one when the list changes. The reasons
+        // are therefore frozen: a reworded one would raise every closed issue again.
         let subject = hex::encode(&Sha256::digest(&list)[..16]);
         let issue = Issue::new(code)
             .subject(&subject)

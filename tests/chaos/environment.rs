@@ -40,7 +40,7 @@ const SECRET: (&str, &str) = ("ORDERS_SECRET_HOOK", samples::SECRET);
 const SETTINGS: [(&str, &str); 12] = [
     ("ORDERS_RELAY", "on"),
     ("ORDERS_CLEANER_INTERVAL", "1s"),
-    ("ORDERS_REPLAY_WINDOW", "30m"),
+    ("ORDERS_RESPONSE_TTL", "30m"),
     ("ORDERS_POOL_TIMEOUT", "1s"),
     ("ORDERS_ERP_ALLOW_PRIVATE", "on"),
     ("ORDERS_ERP_TIMEOUT", "1s"),

@@ -1,4 +1,4 @@
-//! The list of dead letters and rejected orders: `GET /v1/stuck`.
+//! The list of dead letters and rejected orders: `GET /v1/issues`.
 
 use order_service::issues::{self, Tally, dead_letters};
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ use support::world::{World, on_both_databases};
 
 /// The entries of the list, without the times.
 pub async fn list(shop: &Caller) -> Vec<Value> {
-    let mut page = shop.get("/v1/stuck").await.expect(200).json();
+    let mut page = shop.get("/v1/issues").await.expect(200).json();
     assert_eq!(page["nextCursor"], Value::Null);
     let entries = page["stuck"].as_array_mut().expect("a page has entries");
     for entry in &mut *entries {
@@ -74,7 +74,7 @@ on_both_databases! {
         }
         let (mut found, mut query) = (Vec::new(), "limit=2".to_owned());
         loop {
-            let page = shop.get(&format!("/v1/stuck?{query}")).await.expect(200).json();
+            let page = shop.get(&format!("/v1/issues?{query}")).await.expect(200).json();
             let entries = page["stuck"].as_array().expect("a page has entries").iter();
             found.extend(entries.map(|entry| entry["orderId"].as_str().expect("an id").to_owned()));
             let Some(cursor) = page["nextCursor"].as_str() else { break };
@@ -91,7 +91,7 @@ on_both_databases! {
         assert_eq!(issues::tally(&mut db, &"other".into(), 100).expect("it works"), Tally::default());
         assert_eq!(issues::tally(&mut db, &"acme".into(), 1).expect("it works"), Tally { count: 1, oldest: since }, "it has an end");
 
-        assert_eq!(world.shop().get("/v1/stuck").await.expect(403).error(), "Forbidden");
+        assert_eq!(world.shop().get("/v1/issues").await.expect(403).error(), "Forbidden");
         let other = world.caller("other", "desk", &["operations:read"]);
         assert_eq!(list(&other).await, Vec::<Value>::new());
     }

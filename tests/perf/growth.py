@@ -102,7 +102,7 @@ def desk(postgres, model, rows):
         # Each path, and a text that shows that the page has what was asked for.
         pages = {
             "overview": ("", "500 issues need attention"),
-            "500 issues": ("/stuck", "Safe to retry"),
+            "500 issues": ("/issues", "Safe to retry"),
             "the newest orders": ("/orders", "Needs attention"),
             "rejected orders of a channel": ("/orders?status=rejected&channel=web", "Needs attention"),
             "orders that agree": ("/orders?verdict=agrees", "Novak"),
@@ -118,7 +118,7 @@ def desk(postgres, model, rows):
             "connections": ("/connections", "Mail server"),
             "mappings": ("/mappings", "Mappings"),
             "the mapping form, without the ERP's response": ("/mappings/edit?source=sku:A", "Map SKU A"),
-            "audit log": ("/journal", "Audit log"),
+            "audit log": ("/audit-log", "Audit log"),
             "search: order number": (f"/orders?q=WEB-{number}", order),
             "search: full name": (f"/orders?q=JANA{number}+NOVAK", order),
             "search: e-mail address": (f"/orders?q=Jana{number}@example.org", order),

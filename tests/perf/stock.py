@@ -143,7 +143,7 @@ def run_round(service, systems, database, command):
 def approve_prices(service, database):
     """Answers the question about the prices that wait."""
     (issue_id,) = database.execute("SELECT issue_id FROM issues WHERE code = 'prices_waiting'").fetchone()
-    service.post(f"/v1/deliveries/{issue_id}/resolve", {"outcome": "answer", "answer": "approve"})
+    service.post(f"/v1/issues/{issue_id}/resolve", {"outcome": "answer", "answer": "approve"})
 
 
 def main():

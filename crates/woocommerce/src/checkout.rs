@@ -100,7 +100,8 @@ const A_TAX_NUMBER: FieldMeaning = FieldMeaning {
     setting: "vatNumber",
 };
 
-/// A value in `meta_data`: under a configured key, or else under a known one.
+/// A value in `meta_data`: under a configured key, which may lead into a record, or else under a
+/// known one.
 pub(super) fn value<'a>(of: &'a Json, given: &[String], known: &[&str]) -> Option<Cow<'a, str>> {
     let found = |is_wanted: &dyn Fn(&str) -> bool| {
         let mut wanted = list(of, "meta_data")
@@ -108,8 +109,31 @@ pub(super) fn value<'a>(of: &'a Json, given: &[String], known: &[&str]) -> Optio
             .filter(|entry| entry.text("key").is_some_and(is_wanted));
         wanted.find_map(|entry| text(entry, "value"))
     };
-    found(&|key| given.iter().any(|given| given == key))
-        .or_else(|| found(&|key| known.contains(&bare(key).as_str())))
+    if let Some(value) = found(&|key| given.iter().any(|given| given == key)) {
+        return Some(value);
+    }
+
+    let mut in_records = values_in_records(of, given).into_iter();
+    if let Some((_, value)) = in_records.find(|(key, _)| given.contains(key)) {
+        return Some(value.into());
+    }
+
+    found(&|key| known.contains(&bare(key).as_str()))
+}
+
+/// The key and the value of each field in the records of the order itself, such as
+/// `_company.vat_id`. Empty unless one of the `configured` keys leads into a record, because
+/// reading the records parses their JSON.
+pub(super) fn values_in_records(order: &Json, configured: &[String]) -> Vec<(String, String)> {
+    if !configured.iter().any(|key| key.contains('.')) {
+        return Vec::new();
+    }
+
+    fields(order)
+        .into_iter()
+        .filter(|field| !field.is_of_shipping_line && field.key.contains('.'))
+        .map(|field| (field.key, field.value))
+        .collect()
 }
 
 /// `vat_number` for `_billing_vat_number`, and for `_wc_billing/a-plugin/vat-number`.
@@ -438,6 +462,26 @@ mod tests {
             let found = pickup_point(&order_with(&fields), &settings());
             assert_eq!(found.as_deref(), expected, "{fields}");
         }
+    }
+
+    #[test]
+    fn the_key_that_is_reported_for_a_value_in_a_record_reads_that_value() {
+        let order = order_with(&json!({"_firm_data": {"ust_id": "DE123456789", "haus_nr": "8"}}));
+        let reported: Vec<String> = unread(&order, &settings())
+            .into_iter()
+            .map(|field| field.key)
+            .collect();
+        assert_eq!(reported, ["_firm_data.haus_nr", "_firm_data.ust_id"]);
+
+        let named = json!({"houseNumber": [reported[0]], "vatNumber": [reported[1]]});
+        let named = Settings::parse(&named.to_string()).unwrap();
+        let vat_number = value(&order, &named.vat_number, VAT_NUMBER);
+        assert_eq!(vat_number.as_deref(), Some("DE123456789"));
+        assert_eq!(
+            street::lines(&order, Role::Shipping, &named),
+            ["Elm St 7 8"]
+        );
+        assert!(unread(&order, &named).is_empty());
     }
 
     #[test]

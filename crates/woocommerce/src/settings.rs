@@ -25,7 +25,7 @@ const PURCHASED: [&str; 5] = [
     "partially-paid",
 ];
 
-/// What differs between shops. `docs/guides/woocommerce.md` describes each field.
+/// What differs between shops. `docs/reference/woocommerce.md` describes each field.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(super) struct Settings {

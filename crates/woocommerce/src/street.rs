@@ -2,8 +2,8 @@
 
 use model::json::Json;
 
-use super::Settings;
 use super::read::{list, text};
+use super::{Settings, checkout};
 
 /// The names of common checkout fields, as [`split_key`] returns them.
 const HOUSE_NUMBER: &[&str] = &[
@@ -154,18 +154,22 @@ impl Fields {
 fn values(order: &Json, role: Role, configured: &[String], known: &[&str]) -> Vec<String> {
     let mut wanted: Vec<String> = configured.iter().map(|key| split_key(key).1).collect();
     wanted.extend(known.iter().map(|name| (*name).to_owned()));
-    let ranked = |entry: &Json| {
-        let (owner, name) = split_key(entry.text("key")?);
+    let ranked = |key: &str, value: &str| {
+        let (owner, name) = split_key(key);
         let rank = wanted.iter().position(|wanted| *wanted == name)?;
         // A key that names no address, such as `number`, can mean anything unless it is configured.
         let owner = owner.or((rank < configured.len()).then_some(Role::Shipping))?;
-        let value = text(entry, "value")?.trim().to_owned();
+        let value = value.trim().to_owned();
         (owner == role && !value.is_empty()).then_some((rank, value))
     };
     let mut found: Vec<(usize, String)> = list(order, "meta_data")
         .into_iter()
-        .filter_map(ranked)
+        .filter_map(|entry| ranked(entry.text("key")?, &text(entry, "value")?))
         .collect();
+    for (key, value) in checkout::values_in_records(order, configured) {
+        found.extend(ranked(&key, &value));
+    }
+
     found.sort();
     found.dedup();
     found.into_iter().map(|(_, value)| value).collect()

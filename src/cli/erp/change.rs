@@ -7,7 +7,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, Error, FromArgMatches};
 
 use super::given::GivenOption;
-use super::options::{all_options, help_heading};
+use super::options::{ALLOW_PRIVATE, URL, all_options, help_heading};
 use crate::cli::CliError;
 
 const REMOVE: &str = "remove";
@@ -108,6 +108,12 @@ impl Changes {
                 .into());
             }
             options.retain(|option| !is_named_by(option, removed));
+        }
+
+        // The permission to reach a private address was given for the old URL.
+        let is_new_url = |option: &GivenOption| option.name == URL && !current.contains(option);
+        if self.added.iter().any(|(added, _)| is_new_url(added)) {
+            options.retain(|option| option.name != ALLOW_PRIVATE);
         }
 
         for (added, declared) in &self.added {

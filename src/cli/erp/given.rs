@@ -7,6 +7,7 @@
 use std::fmt;
 
 use clap::Arg;
+use order_service::config::SECRET_PREFIX;
 use order_service::connectors::{bookkeeping, driver};
 use order_service::store::connection::Connection;
 use serde_json::{Value, json};
@@ -21,6 +22,14 @@ pub(super) struct GivenOption {
     pub(super) name: String,
     /// `None` for a flag.
     pub(super) value: Option<String>,
+}
+
+impl GivenOption {
+    /// The variable that this option names, as in `--secret-env VARIABLE` or `--header NAME=VARIABLE`.
+    pub(super) fn secret_name(&self) -> Option<&str> {
+        let variable = self.value.as_deref()?.rsplit('=').next()?;
+        variable.starts_with(SECRET_PREFIX).then_some(variable)
+    }
 }
 
 /// The form that may be printed.

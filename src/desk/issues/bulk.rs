@@ -77,11 +77,11 @@ impl Preview {
     }
 }
 
-/// `POST /desk/stuck`: the preview. It changes nothing, but 500 ids do not fit into a URL.
+/// `POST /desk/issues`: the preview. It changes nothing, but 500 ids do not fit into a URL.
 pub async fn preview(context: DeskContext) -> Result<HttpResponse, Problem> {
     let (layout, action, selected) = selection(&context).await?;
     if selected.is_empty() {
-        return Ok(redirect(&with_done("/desk/stuck", "nothing")));
+        return Ok(redirect(&with_done("/desk/issues", "nothing")));
     }
     let (included, excluded) = selected
         .into_iter()
@@ -94,7 +94,7 @@ pub async fn preview(context: DeskContext) -> Result<HttpResponse, Problem> {
     }))
 }
 
-/// `POST /desk/stuck/apply`. The issues are assessed again, because they may have changed since the
+/// `POST /desk/issues/apply`. The issues are assessed again, because they may have changed since the
 /// preview.
 pub async fn apply(context: DeskContext) -> Result<HttpResponse, Problem> {
     let (_, action, selected) = selection(&context).await?;
@@ -115,7 +115,7 @@ pub async fn apply(context: DeskContext) -> Result<HttpResponse, Problem> {
         Action::Retry => "retries",
         Action::Close => "closed",
     };
-    Ok(redirect(&with_done("/desk/stuck", done)))
+    Ok(redirect(&with_done("/desk/issues", done)))
 }
 
 async fn submit(context: &DeskContext, action: Action, issue: &Selected) -> Result<(), Problem> {

@@ -129,7 +129,21 @@ impl DeadLetterView {
             }
             (Reason::Rejected, _) => "The ERP rejected the order".to_owned(),
             (Reason::Unresolved, Some(_)) => format!("It is unknown whether {what} arrived"),
-            (Reason::Unresolved, None) => format!("Could not deliver {what}"),
+            (Reason::Unresolved, None) if self.safety == RetrySafety::Rejected => {
+                format!("{} rejected {what}", self.receiver_as_subject())
+            }
+            (Reason::Unresolved, None) => {
+                format!("{} has not received {what}", self.receiver_as_subject())
+            }
+        }
+    }
+
+    /// The receiver of a message that is not for a shop, at the start of a sentence.
+    fn receiver_as_subject(&self) -> &'static str {
+        if self.is_for_erp() {
+            "The ERP"
+        } else {
+            "The mail server"
         }
     }
 
@@ -137,8 +151,8 @@ impl DeadLetterView {
     pub fn advice(&self) -> String {
         if self.safety == RetrySafety::OrderFirst && !self.waits_for_order() {
             let next_step = match self.dead_letter.kind {
-                Kind::Erp(message_type) if message_type.is_change() => "Abandon it.",
-                _ => "Return the money, or book it by hand.",
+                Kind::Erp(message_type) if message_type.is_change() => "Choose Abandon.",
+                _ => "Return the money, or book it by hand. Then close this issue.",
             };
             return format!("Its order was closed, so it is not sent. {next_step}");
         }
@@ -148,6 +162,9 @@ impl DeadLetterView {
                 self.safety.text(),
                 self.receiver()
             );
+        }
+        if self.safety.needs_confirmation() {
+            return format!("{} Check {} first.", self.safety.text(), self.receiver());
         }
         match &self.dead_letter.unmapped {
             Some(source) => format!(

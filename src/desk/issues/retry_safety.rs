@@ -80,23 +80,30 @@ impl RetrySafety {
     pub fn text(self) -> &'static str {
         match self {
             RetrySafety::OrderFirst => {
-                "Resolve the order first. This follows by itself when the order arrives."
+                "Resolve the order first. This follows by itself once the ERP has the order."
             }
             RetrySafety::Conflict => {
-                "Fix the conflict in the ERP that the last attempt reports, then retry."
+                "Correct in the ERP what the details describe, or pass them on to your \
+                 administrator. Then choose Retry."
             }
             RetrySafety::Rejected => {
-                "It was rejected. A retry is safe, and will succeed once the cause is fixed."
+                "Correct what the details describe, or pass them on to your administrator. Then \
+                 send it again. A retry is safe."
             }
             RetrySafety::NeedsMapping => {
                 "A retry is safe, and will succeed once the mapping is made."
             }
-            RetrySafety::Absent => "It did not arrive. A retry is safe.",
+            RetrySafety::Absent => {
+                "It did not arrive. Choose Retry once the cause in the details is gone. A retry is \
+                 safe."
+            }
             RetrySafety::LookupFirst => {
-                "It may have arrived. A retry is safe: it is looked up before it is resent."
+                "It may have arrived. Choose Retry. A retry is safe: it is looked up before it is \
+                 resent."
             }
             RetrySafety::Deduplicated => {
-                "It may have arrived. A retry is safe: the receiver ignores duplicates."
+                "It may have arrived. Choose Retry. A retry is safe: the receiver ignores \
+                 duplicates."
             }
             RetrySafety::CheckManually => {
                 "It may have arrived, and a retry could create a duplicate."

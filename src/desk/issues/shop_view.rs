@@ -5,10 +5,11 @@ use model::order::diff::{ChangedField, OrderChange};
 
 use crate::db::{Db, DbError};
 use crate::desk::display::DisplayTime;
+use crate::desk::layout::Layout;
 use crate::desk::links::{Links, Sites, order_path};
 use crate::desk::queries::{self, Entry};
 use crate::id::{OrderId, TenantId};
-use crate::issues::{Choice, Issue, IssueCode, ShopIssues};
+use crate::issues::{Choice, Issue, IssueCode, OrderForm, ShopIssues, Wording};
 use crate::order::verdicts::{self, Checking};
 
 /// The open issues of one order of a shop, or one issue of the shop itself.
@@ -24,6 +25,22 @@ pub struct ShopIssuesView {
     pub links: Links,
     /// Whether the order can be evaluated, or compared with the ERP, again.
     pub allows_recheck: bool,
+    /// Whether the order's page offers a cancellation.
+    is_cancellable: bool,
+}
+
+/// What a clerk reads of one issue.
+pub struct IssueText {
+    pub wording: Wording,
+    /// The answers to the question with which the wording ends, each with its step.
+    pub choices: Vec<Choice>,
+    pub buttons: Vec<Button>,
+}
+
+/// A link to the form that takes a step of an advice.
+pub struct Button {
+    pub path: String,
+    pub label: &'static str,
 }
 
 /// Builds the views of these issues.
@@ -86,6 +103,7 @@ impl ShopIssuesView {
                 .unwrap_or_default(),
             links,
             allows_recheck: is_of_inbox || is_of_connection || (is_checked && order.is_some()),
+            is_cancellable: order.is_some_and(|order| order.is_cancellable),
             open,
         }
     }
@@ -128,8 +146,15 @@ impl ShopIssuesView {
 
     /// Whether it has an issue that *Done* closes: one that is neither a difference nor a question.
     pub fn allows_done(&self) -> bool {
-        let mut codes = self.open.issues.iter().map(|issue| issue.code);
-        codes.any(|code| !code.is_difference() && !code.is_question())
+        self.closed_by_done() > 0
+    }
+
+    /// How many issues *Done* closes at once.
+    pub fn closed_by_done(&self) -> usize {
+        let codes = self.open.issues.iter().map(|issue| issue.code);
+        codes
+            .filter(|code| !code.is_difference() && !code.is_question())
+            .count()
     }
 
     /// Whether closing it would let an underpaid order ship.
@@ -137,40 +162,53 @@ impl ShopIssuesView {
         self.has(IssueCode::PaymentDue) || self.has(IssueCode::PaymentReversed)
     }
 
-    /// The path and the label of the form that records the money which an issue asks for.
-    pub fn money_form(&self) -> Option<(String, &'static str)> {
-        let path = format!("{}#money", order_path(self.open.order_id.as_ref()?));
-        if self.is_unpaid() {
-            return Some((path, "Record a further payment"));
-        }
-        if offers_reversal(&self.open) {
-            return Some((path, "Record a chargeback"));
-        }
-        self.has(IssueCode::PaidNotRefunded)
-            .then_some((path, "Record money returned outside the shop"))
-    }
-
     fn has(&self, code: IssueCode) -> bool {
         self.open.issues.iter().any(|issue| issue.code == code)
     }
 
-    /// The text of each issue, with its choices. Changed values are left to
+    /// The text of each issue, with its choices and buttons. Changed values are left to
     /// [`ShopIssuesView::changes`].
-    pub fn texts(&self) -> Vec<(String, Vec<Choice>)> {
+    pub fn texts(&self, layout: &Layout) -> Vec<IssueText> {
+        let may_cancel = layout.may_write && self.is_cancellable;
         let mut texts = Vec::new();
 
         for issue in &self.open.issues {
-            let text = if issue.params.changes.is_empty() {
-                issue.statement()
+            let wording = if issue.params.changes.is_empty() {
+                issue.wording()
             } else {
-                issue.clone().value("see the table").statement()
+                issue.clone().value("see the table").wording()
             };
-            if !text.is_empty() {
-                texts.push((text, issue.offered_choices()));
-            }
+
+            texts.push(IssueText {
+                wording,
+                choices: issue.offered_choices(),
+                buttons: self.buttons(issue, may_cancel),
+            });
         }
 
         texts
+    }
+
+    /// A button for each form that the issue's advice names, and that the order's page has.
+    fn buttons(&self, issue: &Issue, may_cancel: bool) -> Vec<Button> {
+        let Some(order_id) = &self.open.order_id else {
+            return Vec::new();
+        };
+
+        let mut buttons = Vec::new();
+        for form in issue.offered_forms() {
+            let (anchor, label) = match form {
+                OrderForm::FurtherPayment => ("money", "Record a further payment"),
+                OrderForm::ReturnedMoney => ("money", "Record money returned outside the shop"),
+                OrderForm::Reversal => ("reversal", "Record a chargeback or other reversal"),
+                OrderForm::Cancellation if may_cancel => ("cancel", "Cancel the order"),
+                OrderForm::Cancellation => continue,
+            };
+
+            let path = format!("{}#{anchor}", order_path(order_id));
+            buttons.push(Button { path, label });
+        }
+        buttons
     }
 
     /// The errors and commands that go with the issues.
@@ -193,14 +231,10 @@ impl ShopIssuesView {
     }
 }
 
-/// Whether an order's issues suggest that a payment may have been taken back: the shop has put the
-/// order on hold, or calls its payment failed. Only the issues of a paid order have an amount.
+/// Whether the advice of one of an order's issues names the reversal of a payment.
 pub fn offers_reversal(open: &ShopIssues) -> bool {
-    open.issues.iter().any(|issue| match issue.code {
-        IssueCode::PaymentInDoubt => true,
-        IssueCode::PaymentFailed | IssueCode::GoodsStopped => issue.params.amount.is_some(),
-        _ => false,
-    })
+    let mut issues = open.issues.iter();
+    issues.any(|issue| issue.offered_forms().contains(&OrderForm::Reversal))
 }
 
 fn label(OrderChange { field, line, .. }: &OrderChange) -> String {
@@ -233,7 +267,7 @@ fn topic(code: IssueCode) -> &'static str {
     use IssueCode as C;
     match code {
         C::InternalError | C::ShopKeyRevoked | C::EventUnreadable => {
-            "A webhook could not be processed"
+            "A message from the shop could not be processed"
         }
         C::StaleSnapshot
         | C::OrderIdReused

@@ -52,7 +52,7 @@ gauges! {
         ["tenant", "destination"], i64::min;
     /// The number of issues.
     STUCK = "orders_stuck",
-        "Issues that need an operator's attention, as listed by GET /v1/stuck.",
+        "Issues that need an operator's attention, as listed by GET /v1/issues.",
         ["tenant"], i64::saturating_add;
     /// The time of the oldest issue.
     STUCK_SINCE = "orders_stuck_since_timestamp_seconds",

@@ -284,6 +284,10 @@ impl fmt::Display for InboxCommand {
 
 /// Something to do about an order.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a plan has few actions, and is never stored"
+)]
 pub enum InboxAction {
     /// Submit a command with this JSON body.
     Submit(InboxCommand, String),

@@ -305,6 +305,13 @@ impl EventJob<'_> {
             return Ok(false);
         }
 
+        let has_lost_other_orders = if restore::may_hide_loss(applied, incoming) {
+            let order_id = &key.external_order_id;
+            Box::pin(self.inbox.has_lost_other_orders(self.shop, order_id)).await?
+        } else {
+            false
+        };
+
         let key = key.clone();
         let applied_at = row.received_at;
         let is_fetched = self.event.source == Source::Fetch;
@@ -316,6 +323,7 @@ impl EventJob<'_> {
 
         let arrival = Arrival {
             is_unannounced,
+            has_lost_other_orders,
             issues: &issues,
         };
         Ok(restore::is_rolled_back(applied, incoming, arrival))

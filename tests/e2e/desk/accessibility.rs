@@ -35,9 +35,9 @@ fn every_page_is_accessible() {
             "/desk/mappings",
             "/desk/mappings/edit?source=sku:TEE-2019",
             "/desk/connections",
-            "/desk/journal",
+            "/desk/audit-log",
             "/desk/nothing",
-            "/desk/stuck",
+            "/desk/issues",
         ];
         browse(world.address(), async |browser: &Browser| {
             let check = async |what: &str| {

@@ -54,7 +54,7 @@ fn an_order_is_found_by_email_and_retried() {
             browser.reads("1 issue needs attention").await;
             browser.search("Jana@Example.org").await;
             browser.reads("Order 1042").await;
-            browser.reads("It did not arrive. A retry is safe.").await;
+            browser.reads("It did not arrive. Choose Retry").await;
             browser
                 .fill("Reason for retrying", "The ERP is back.")
                 .await;
@@ -142,7 +142,7 @@ fn rejected_orders_can_be_resent_or_closed() {
                 .await;
             browser.click("Close order").await;
             browser.reads("delivery was abandoned").await;
-            browser.go("/desk/stuck").await;
+            browser.go("/desk/issues").await;
             browser.reads("Nothing needs attention").await;
             browser.click("Audit log").await;
             browser.reads("The customer bought it elsewhere.").await;
@@ -170,7 +170,7 @@ fn bulk_retry_covers_safe_cases_and_is_idempotent() {
         }
         browse(world.address(), async |browser: &Browser| {
             browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
-            browser.go("/desk/stuck").await;
+            browser.go("/desk/issues").await;
             browser.is_complete().await;
             browser.run("document.querySelectorAll('.all').forEach((group) => group.click())").await;
             browser.reads("3 selected").await;
@@ -183,7 +183,7 @@ fn bulk_retry_covers_safe_cases_and_is_idempotent() {
                 const send = () => fetch(form.getAttribute('action'), { method: 'post', body: new URLSearchParams(new FormData(form)) });
                 return Promise.all([send(), send()]).then((all) => all.map((answer) => answer.status));";
             assert_eq!(browser.run(twice).await, json!([200, 200]));
-            browser.go("/desk/stuck").await;
+            browser.go("/desk/issues").await;
             browser.reads("1 issue needs attention").await;
         })
         .await;
@@ -233,7 +233,7 @@ fn external_text_is_escaped() {
         relay.drain(&world).await;
         browse(world.address(), async |browser: &Browser| {
             browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
-            for page in ["/desk/stuck", "/desk/orders"] {
+            for page in ["/desk/issues", "/desk/orders"] {
                 browser.go(page).await;
                 browser
                     .reads("=<script>document.title = 'taken'</script>")

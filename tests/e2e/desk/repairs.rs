@@ -213,7 +213,7 @@ fn a_read_only_key_can_repair_nothing() {
             browser.sign_in(&key_of(&world, "guest", &["orders:read", "operations:read"])).await;
             let controls = "return document.querySelectorAll(
                 'main :is(form[method=post], [type=checkbox], a[href*=address], a[href*=edit])').length";
-            for (page, words) in [("/desk/stuck", "TEE-2019"), (&order, "TEE-2019"), ("/desk/connections", "Healthy")] {
+            for (page, words) in [("/desk/issues", "TEE-2019"), (&order, "TEE-2019"), ("/desk/connections", "Healthy")] {
                 browser.go(page).await;
                 browser.reads(words).await;
                 assert_eq!(browser.run(controls).await, json!(0), "{page}");

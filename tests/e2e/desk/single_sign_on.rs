@@ -90,7 +90,7 @@ fn a_person_signs_in_through_the_provider_until_their_access_is_removed() {
 
         browse(world.address(), async |browser: &Browser| {
             // Signing in alone grants nothing.
-            browser.go("/desk/journal").await;
+            browser.go("/desk/audit-log").await;
             browser.click("Continue with single sign-on").await;
             log_in_at_provider(browser, "anna").await;
             browser.reads("You have no access to this desk").await;
@@ -109,7 +109,7 @@ fn a_person_signs_in_through_the_provider_until_their_access_is_removed() {
             browser.reads("by the address anna@shop.example").await;
 
             run("person remove --tenant acme --name anna");
-            browser.go("/desk/journal").await;
+            browser.go("/desk/audit-log").await;
             browser.reads("Continue with single sign-on").await;
         })
         .await;

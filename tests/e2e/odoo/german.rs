@@ -160,7 +160,7 @@ impl<'a> Shop<'a> {
 
     /// What the API lists for the order, or else for the connection.
     async fn listed_issue(&self) -> Value {
-        let page = self.operator().get("/v1/stuck").await.expect(200).json();
+        let page = self.operator().get("/v1/issues").await.expect(200).json();
         let entries = page["deliveries"].as_array().expect("a list");
 
         let about = |order: Value| entries.iter().find(|one| one["externalOrderId"] == order);
@@ -189,7 +189,7 @@ impl<'a> Shop<'a> {
         let issue = self.listed_issue().await;
         let id = issue["deliveryId"].as_str().expect("there is an issue");
 
-        let path = format!("/v1/deliveries/{id}/resolve");
+        let path = format!("/v1/issues/{id}/resolve");
         let key = format!("decision-{}", self.world.count("operations"));
         self.operator()
             .post(&path, &key, decision)

@@ -122,7 +122,7 @@ on_postgres! {
         let buyer = shop.customer();
         shop.order["billing"]["company"] = json!("Ines KG");
         shop.save().await;
-        shop.expect_issue("payment_differs", "Post a journal entry with the sale's number");
+        shop.expect_issue("payment_differs", "post a journal entry that moves this amount");
 
         let account = shop.tenant.receivable_account();
         let debit = json!({"account_id": account, "partner_id": buyer, "debit": 17.8});

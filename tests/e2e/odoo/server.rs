@@ -123,7 +123,7 @@ impl Odoo {
             .expect("the version is a number")
     }
 
-    /// The key of a user with the rights that docs/guides/odoo.md names.
+    /// The key of a user with the rights that docs/reference/odoo.md names.
     pub fn key(&self) -> &'static str {
         self.template.made["service"]
             .as_str()

@@ -156,7 +156,7 @@ impl Installation {
             ("ORDERS_RELAY", "on"),
             ("ORDERS_ERP_TIMEOUT", "4m"),
             ("ORDERS_LEASE", "10m"),
-            // The orders have a fixed date.
+            // The orders have a fixed date. Version 0.3.0 knows only this name of the key retention.
             ("ORDERS_KEY_MEMORY", "36500d"),
         ];
         settings.extend(shop.tenant.process_settings());

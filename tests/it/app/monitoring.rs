@@ -151,7 +151,7 @@ on_either_database! {
 
     async fn replay_age_is_measured(
         world: World,
-        settings = &[("ORDERS_METRICS_BIND", "127.0.0.1:0"), ("ORDERS_REPLAY_WINDOW", "10d")],
+        settings = &[("ORDERS_METRICS_BIND", "127.0.0.1:0"), ("ORDERS_RESPONSE_TTL", "10d")],
     ) {
         let rejected = async || world.shop().post("/v1/orders", "one", &json!({})).await.expect(400);
         rejected().await;

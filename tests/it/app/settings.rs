@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use order_service::config::{self, Config, ConfigError, CorsOrigins, DatabaseUrl, LogFormat};
+use order_service::renamed::{self, Renamed};
 
 use support::database::{Database, Dialect};
 use support::process;
@@ -164,15 +165,48 @@ fn an_invalid_value_is_rejected_with_the_name_of_its_variable() {
 
 #[test]
 fn key_retention_is_at_least_the_response_ttl() {
-    let line = error_message(&[("ORDERS_REPLAY_WINDOW", "500d")]);
-    insta::assert_snapshot!(line, @"ORDERS_KEY_MEMORY must be at least ORDERS_REPLAY_WINDOW");
+    let line = error_message(&[("ORDERS_RESPONSE_TTL", "500d")]);
+    insta::assert_snapshot!(line, @"ORDERS_KEY_RETENTION must be at least ORDERS_RESPONSE_TTL");
     assert!(
         read(&[
-            ("ORDERS_REPLAY_WINDOW", "500d"),
-            ("ORDERS_KEY_MEMORY", "500d")
+            ("ORDERS_RESPONSE_TTL", "500d"),
+            ("ORDERS_KEY_RETENTION", "500d")
         ])
         .is_ok()
     );
+}
+
+#[test]
+fn a_deprecated_name_still_sets_its_setting() {
+    let old_names = [("ORDERS_REPLAY_WINDOW", "3d"), ("ORDERS_KEY_MEMORY", "9d")];
+    let config = read(&old_names).expect("allowed");
+
+    assert_eq!(config.response_ttl, Duration::from_hours(3 * 24));
+    assert_eq!(config.key_retention, Duration::from_hours(9 * 24));
+    assert_eq!(
+        config.warnings,
+        [
+            "ORDERS_REPLAY_WINDOW is deprecated; rename it to ORDERS_RESPONSE_TTL",
+            "ORDERS_KEY_MEMORY is deprecated; rename it to ORDERS_KEY_RETENTION",
+        ]
+    );
+
+    for (old, _) in old_names {
+        assert_eq!(config::reject_unknown([old].into_iter()), Ok(()));
+
+        let line = error_message(&[(old, "soon")]);
+        assert!(line.starts_with(&format!("{old} is 'soon'")), "{line}");
+    }
+}
+
+#[test]
+fn the_two_names_of_a_setting_must_have_one_value() {
+    for &Renamed { old, new } in renamed::SETTINGS {
+        assert!(read(&[(old, "30d"), (new, " 30d")]).is_ok(), "{old}");
+
+        let error = read(&[(old, "30d"), (new, "31d")]).expect_err("the values differ");
+        assert_eq!(error, ConfigError::TwoValues { old, new });
+    }
 }
 
 #[test]
@@ -308,14 +342,15 @@ fn variables_that_kubernetes_injects_are_ignored() {
 }
 
 #[test]
-fn a_retired_setting_causes_a_warning() {
+fn a_retired_or_deprecated_setting_causes_a_warning() {
     let database = Database::empty(Dialect::Sqlite);
-    let output = process::run(database.url(), &["migrate"], &[("ORDERS_WORKERS", "4")]);
+    let settings = [("ORDERS_WORKERS", "4"), ("ORDERS_KEY_MEMORY", "90d")];
+    let output = process::run(database.url(), &["migrate"], &settings);
     assert!(output.status.success(), "{output:?}");
-    assert!(
-        String::from_utf8_lossy(&output.stderr).contains("ORDERS_WORKERS is no longer a setting"),
-        "{output:?}"
-    );
+
+    let log = String::from_utf8_lossy(&output.stderr);
+    assert!(log.contains("ORDERS_WORKERS is no longer a setting"), "{log}");
+    assert!(log.contains("ORDERS_KEY_MEMORY is deprecated"), "{log}");
 }
 
 #[test]

@@ -135,12 +135,41 @@ fn erp_change_keeps_what_it_does_not_name() {
 }
 
 #[test]
+fn a_new_url_needs_the_permission_for_private_addresses_again() {
+    let operator = Operator::new();
+    operator.connect("webhook", "");
+    operator.run(&format!("erp change --url http://{UNREACHABLE}/erp"));
+
+    let to_new_url = format!("erp change --url http://{UNREACHABLE}/other");
+    let error = operator.try_run(&to_new_url).expect_err("it is private");
+    assert!(error.contains("--allow-private"), "{error}");
+
+    operator.run(&format!("{to_new_url} --allow-private"));
+    let changed = "connections WHERE url LIKE '%/other' AND allow_private";
+    assert_eq!(operator.0.count(changed), 1);
+}
+
+#[test]
+fn erp_change_advises_a_restart_only_for_a_new_secret() {
+    let operator = Operator::new();
+    operator.connect("webhook", "");
+
+    let printed = operator.run("erp change --reports-sales");
+    assert!(!printed.contains("restart"), "{printed}");
+
+    let printed = operator.run(&format!("erp change --header X-Api-Key={}", SECRET.0));
+    assert!(printed.contains("restart the service"), "{printed}");
+}
+
+#[test]
 fn a_token_in_the_url_is_kept_but_not_shown() {
     let operator = Operator::new();
     operator.connect("webhook", "");
 
     let printed = [
-        operator.run(&format!("erp change --url http://{UNREACHABLE}/?t=hunter2")),
+        operator.run(&format!(
+            "erp change --url http://{UNREACHABLE}/?t=hunter2 --allow-private"
+        )),
         operator.run("erp change --reports-sales"),
         operator.show(),
     ];

@@ -1,5 +1,6 @@
-//! The sample receiver of version 0.3.0 still works, with the connection that it had then.
+//! The sample receivers, behind a running service.
 //!
+//! The one of version 0.3.0 still works, with the connection that it had then.
 //! `receivers/erp_receiver_0_3.py` is that file as it was published. Integrators have copied it, so
 //! it must never change.
 
@@ -20,14 +21,18 @@ const SETTINGS: &[(&str, &str)] = &[
     ("ORDERS_RELAY", "on"),
 ];
 
-fn connect_as_version_0_3(world: &World, receiver: &SampleReceiver) {
+fn connect(world: &World, receiver: &SampleReceiver, options: &str) {
     let command = format!(
-        "erp set --tenant {TENANT} --kind webhook --url http://{}/orders --secret-env ORDERS_SECRET_ACME",
+        "erp set --tenant {TENANT} --kind webhook --url http://{}/orders --secret-env ORDERS_SECRET_ACME {options}",
         receiver.address()
     );
-    let arguments: Vec<&str> = command.split(' ').collect();
+    let arguments: Vec<&str> = command.split_whitespace().collect();
     let output = process::run(world.database().url(), &arguments, SETTINGS);
     assert!(output.status.success(), "{output:?}");
+}
+
+fn connect_as_version_0_3(world: &World, receiver: &SampleReceiver) {
+    connect(world, receiver, "");
 
     // Version 0.3.0 has stored exactly this for the command in its guide.
     world
@@ -44,7 +49,7 @@ fn mugs(qty: u32) -> Value {
 
 async fn until_delivered(world: &World) {
     eventually(Duration::from_mins(3), "an empty outbox", async || {
-        (world.count("outbox WHERE state <> 'delivered'") == 0).then_some(())
+        (world.count("outbox WHERE state NOT IN ('delivered', 'refused')") == 0).then_some(())
     })
     .await;
 }
@@ -99,5 +104,45 @@ fn the_receiver_of_version_0_3_gets_its_messages_and_no_others() {
         let log = receiver.log();
         let requests = ["\"POST ", "\"GET "].map(|method| log.matches(method).count());
         assert_eq!(requests, [4, 0], "{log}");
+    });
+}
+
+#[test]
+fn the_sample_books_a_refund_after_an_amendment_that_it_has_rejected() {
+    prove_with(Dialect::Sqlite, SETTINGS, |world| async move {
+        let receiver = SampleReceiver::start(Sample::Erp);
+        let shop = world.caller(TENANT, "web", &["orders:write", "payments:write"]);
+        connect(&world, &receiver, "--unknown-outcome resend --accepts all");
+
+        let created = shop.post("/v1/orders", "order", &mugs(3)).await;
+        let order_id = created.expect(201).json()["orderId"].clone();
+        let path = format!("/v1/orders/{}", order_id.as_str().expect("an id"));
+        let payment = json!({"orderId": order_id, "amount": "30", "currency": "EUR", "method": "card", "reference": "pi_1"});
+        shop.post("/v1/payments", "pay", &payment).await.expect(201);
+        until_delivered(&world).await;
+
+        // One mug leaves, and the shop changes the product before the service has heard of that.
+        let erp = receiver.database();
+        erp.execute("UPDATE lines SET shipped = '1'");
+        let mut cups = mugs(3);
+        cups["items"][0]["sku"] = json!("CUP");
+        let edit = shop.command(Method::PUT, &path, "edit", &cups);
+        send(edit.header("If-Match", "*")).await.expect(200);
+        until_delivered(&world).await;
+
+        let refund = json!({"orderId": order_id, "amount": "10", "currency": "EUR", "externalRefundId": "re_1"});
+        let refunded = shop.post("/v1/refunds", "refund", &refund).await;
+        assert!(refunded.status.is_success(), "{}", refunded.text());
+        until_delivered(&world).await;
+
+        assert_eq!(
+            erp.rows("SELECT amount FROM money WHERE kind = 'refund'"),
+            [json!({"amount": "10"})]
+        );
+        assert_eq!(
+            erp.rows("SELECT sku, qty FROM lines"),
+            [json!({"sku": "MUG", "qty": "0"})]
+        );
+        assert_eq!(world.count("issues WHERE code = 'change_rejected'"), 1);
     });
 }

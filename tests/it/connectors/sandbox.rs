@@ -54,11 +54,14 @@ on_either_database! {
         connect_sandbox(&world, TENANT);
         for (fault, status, seen) in [
             (None, "succeeded", &["delivered"][..]),
-            (Some("lost-answer"), "succeeded", &["unknown", "already_there"]),
+            (Some("lost-response"), "succeeded", &["unknown", "already_there"]),
             (Some("down"), "succeeded", &["not_delivered", "not_delivered", "not_delivered", "delivered"]),
-            (Some("refuse"), "failed", &["refused"]),
+            (Some("reject"), "failed", &["refused"]),
             (Some("slow"), "succeeded", &["delivered"]),
             (Some("duplicate"), "succeeded", &["already_there"]),
+            // The deprecated names.
+            (Some("lost-answer"), "succeeded", &["unknown", "already_there"]),
+            (Some("refuse"), "failed", &["refused"]),
         ] {
             let (operation, order) = end_of(&shop, fault).await;
             assert_eq!((&operation["status"], outcomes(&operation)), (&json!(status), seen.iter().map(|&o| o.to_owned()).collect()), "{fault:?}");
@@ -80,7 +83,7 @@ on_either_database! {
             let created = shop.post("/v1/orders", named, &body).await.expect(201).json();
             relay.step().await;
             let rejected = operation(&shop, created["operationId"].as_str().expect("an id")).await;
-            let said = format!("unknown sandbox.fault {named}; expected one of: lost-answer, down, refuse, slow, duplicate");
+            let said = format!("unknown sandbox.fault {named}; expected one of: lost-response, down, reject, slow, duplicate");
             assert_eq!((&rejected["error"], &rejected["erp"]["attempts"][0]["detail"]), (&json!("RefusedByErp"), &json!(said)));
         }
     }
@@ -92,7 +95,7 @@ on_either_database! {
         connect_sandbox(&world, TENANT);
         let body = json!({
             "customerId": "cus_123", "items": [{"sku": "ABC", "qty": 2}], "currency": "EUR",
-            "extensions": {"sandbox.fault": "refuse"}
+            "extensions": {"sandbox.fault": "reject"}
         });
         let created = shop.post("/v1/orders", "k", &body).await.expect(201).json();
         let operation_id = created["operationId"].as_str().expect("an id");

@@ -160,7 +160,7 @@ async fn open_issues_keep_their_ids_and_codes() {
             let (database, recording) = saved.upgraded(dialect);
             let service = Process::serve(database.url(), &[]);
             let operator = caller_of("acme", &service, &recording);
-            let page = operator.get("/v1/stuck?limit=100").await.expect(200).json();
+            let page = operator.get("/v1/issues?limit=100").await.expect(200).json();
             assert_eq!(
                 issues(&page),
                 issues(&recording["stuck"]["acme"]),
@@ -170,12 +170,28 @@ async fn open_issues_keep_their_ids_and_codes() {
     }
 }
 
+/// The recorded commands. One whose route has been renamed since is there for both of its paths.
+fn recorded_commands(recording: &Value) -> Vec<Value> {
+    let mut commands = Vec::new();
+
+    for recorded in recording["requests"].as_array().expect("a list") {
+        commands.push(recorded.clone());
+
+        if let Some(rest) = text(&recorded["path"]).strip_prefix("/v1/deliveries/") {
+            let mut renamed = recorded.clone();
+            renamed["path"] = json!(format!("/v1/issues/{rest}"));
+            commands.push(renamed);
+        }
+    }
+    commands
+}
+
 /// Sends every recorded command again, and expects its recorded response and no effect.
 async fn assert_replays(database: &Database, recording: &Value) {
     let process = Process::serve(database.url(), &[]);
     let effects = || ["operations", "orders", "outbox"].map(|table| database.count(table));
     let before = effects();
-    for recorded in recording["requests"].as_array().expect("a list") {
+    for recorded in recorded_commands(recording) {
         let method: Method = text(&recorded["method"]).parse().expect("an HTTP method");
         let mut request = caller_of(text(&recorded["tenant"]), &process, recording)
             .request(method, text(&recorded["path"]))

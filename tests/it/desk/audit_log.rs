@@ -73,7 +73,7 @@ on_both_databases! {
             "anna: export differences.csv: no filter",
         ]);
 
-        let page = desk_request(&browser, Method::GET, "/desk/journal", &cookie, &[]).await.expect(200).text();
+        let page = desk_request(&browser, Method::GET, "/desk/audit-log", &cookie, &[]).await.expect(200).text();
         for words in ["Client till", "key added", "key revoked", "Orders from web", "connection changed", "signed in", "exported"] {
             assert!(page.contains(words), "{words} is not in {page}");
         }

@@ -119,7 +119,7 @@ on_both_databases! {
         assert_eq!(world.count("outbox WHERE kind = 'payment.received'"), 3);
         assert_eq!(world.count("issues"), 0);
         assert_eq!(decisions(&world), ["record payment"; 2]);
-        assert_shows(&fixture.operator.page("/desk/journal").await, &["further payment recorded: 15.00 EUR"]);
+        assert_shows(&fixture.operator.page("/desk/audit-log").await, &["further payment recorded: 15.00 EUR"]);
     }
 
     async fn money_returned_outside_the_shop_repays_before_it_credits(world: World) {
@@ -127,7 +127,7 @@ on_both_databases! {
         submit::<AmendOrder>(&world, &fixture.order_id, &mugs(1)).await;
         let page = fixture.page().await;
         assert_shows(&page, &["Refund due", "Refund due</dt><dd>20.00 EUR", "Do not refund it in the shop"]);
-        assert_shows(&fixture.operator.page("/desk/stuck").await, &[&format!("{}#money", fixture.order_id)]);
+        assert_shows(&fixture.operator.page("/desk/issues").await, &[&format!("{}#money", fixture.order_id)]);
 
         fixture.record(&page, "too-much", "returned", "31").await.expect(409);
         for _double_click in 0..2 {
@@ -225,28 +225,28 @@ on_both_databases! {
         let fixture = Fixture::new(&world).await;
         let refund = json!({"orderId": fixture.order_id, "amount": 9, "currency": "EUR", "returnedVia": "none"});
         fixture.shop.post("/v1/refunds", "refund", &refund).await.expect(201);
-        let issues = fixture.operator.page("/desk/stuck").await;
+        let issues = fixture.operator.page("/desk/issues").await;
         assert_eq!(values(&issues, "outcome"), ["answer"]);
 
-        let path = format!("/desk/deliveries/{}/resolve", values(&issues, "issue")[0]);
+        let path = format!("/desk/issues/{}/resolve", values(&issues, "issue")[0]);
         let form = [("key", "voucher"), ("outcome", "answer"), ("subject", values(&issues, "subject")[0]), ("answer", "never")];
         fixture.operator.post(&path, &form).await.expect(303);
         assert_eq!(world.count("issues WHERE state = 'open'"), 0);
-        assert_shows(&fixture.operator.page("/desk/journal").await, &["question answered: It will not be returned"]);
+        assert_shows(&fixture.operator.page("/desk/audit-log").await, &["question answered: It will not be returned"]);
     }
 
     async fn shipping_unpaid_is_a_decision_of_its_own(world: World) {
         let fixture = Fixture::new(&world).await;
         submit::<AmendOrder>(&world, &fixture.order_id, &mugs(5)).await;
-        let issues = fixture.operator.page("/desk/stuck").await;
+        let issues = fixture.operator.page("/desk/issues").await;
         assert_shows(&issues, &["Done: ship unpaid"]);
         let issue_id = values(&issues, "issue")[0];
         let bulk = [("action", "close"), ("issue", issue_id), ("reason", "tidy")];
-        fixture.operator.post("/desk/stuck/apply", &bulk).await.expect(303);
+        fixture.operator.post("/desk/issues/apply", &bulk).await.expect(303);
         assert_eq!(fixture.balance().await["mayShip"], false);
 
         let done = [("outcome", "done"), ("reason", "pays later")];
-        fixture.operator.post(&format!("/desk/deliveries/{issue_id}/resolve"), &done).await.expect(303);
+        fixture.operator.post(&format!("/desk/issues/{issue_id}/resolve"), &done).await.expect(303);
         assert_eq!(fixture.balance().await["mayShip"], true);
         fixture.record(&fixture.page().await, "later", "received", "20").await.expect(303);
         assert_eq!(fixture.balance().await["owed"], "0");
@@ -273,10 +273,10 @@ on_both_databases! {
 
         // The answer is part of the API, like the refund.
         let clerk = world.caller(TENANT, "clerk", &["operations:manage", "operations:read"]);
-        let issues = clerk.get("/v1/stuck").await.expect(200).json();
+        let issues = clerk.get("/v1/issues").await.expect(200).json();
         let entry = &issues["deliveries"][0];
         assert_eq!(entry["questions"][0]["answers"], json!(["shipped", "unshipped"]), "{issues}");
-        let path = format!("/v1/deliveries/{}/resolve", entry["deliveryId"].as_str().expect("an id"));
+        let path = format!("/v1/issues/{}/resolve", entry["deliveryId"].as_str().expect("an id"));
         let answer = json!({"outcome": "answer", "answer": "shipped"});
         clerk.post(&path, "broken", &answer).await.expect(200);
 

@@ -84,13 +84,13 @@ on_both_databases! {
         check(&world, &order_id, "INV/1", "27.5");
         check(&world, &right, "INV/2", "30");
         let operator = Operator::new(&world).await;
-        let page = operator.page("/desk/stuck").await;
+        let page = operator.page("/desk/issues").await;
         assert_shows(&page, &["Accept the difference", "Check again"]);
         let issue_id = values(&page, "issue")[0];
-        let preview = operator.post("/desk/stuck", &[("action", "close"), ("issue", issue_id)]).await.expect(200);
+        let preview = operator.post("/desk/issues", &[("action", "close"), ("issue", issue_id)]).await.expect(200);
         assert_shows(&preview.text(), &["Accept 1 difference?"]);
 
-        let path = format!("/desk/deliveries/{issue_id}/resolve");
+        let path = format!("/desk/issues/{issue_id}/resolve");
         operator.post(&path, &[("outcome", "again")]).await.expect(303);
         assert_eq!(world.count("order_checks WHERE due_at IS NOT NULL"), 1);
         assert_shows(&operator.page("/desk/differences.csv").await, &["not_checked"]);
@@ -112,15 +112,15 @@ on_both_databases! {
         for (order_id, outcome, left) in [(&first, "accept", "paid_not_refunded"), (&second, "done", "net_sale_differs")] {
             check(&world, order_id, "INV/1", "27");
             let open = || world.rows(&format!("SELECT code FROM issues WHERE state = 'open' AND external_order_id = '{order_id}'"));
-            let page = operator.page("/desk/stuck").await;
+            let page = operator.page("/desk/issues").await;
             let issue_id = values(&page, "issue")[0];
-            operator.post("/desk/stuck/apply", &[("action", "close"), ("issue", issue_id), ("reason", "all")]).await.expect(303);
+            operator.post("/desk/issues/apply", &[("action", "close"), ("issue", issue_id), ("reason", "all")]).await.expect(303);
             assert_eq!(open().len(), 2);
-            let path = format!("/desk/deliveries/{issue_id}/resolve");
+            let path = format!("/desk/issues/{issue_id}/resolve");
             operator.post(&path, &[("outcome", outcome), ("reason", "agreed")]).await.expect(303);
             assert_eq!(open(), [json!({"code": left})]);
         }
-        assert_shows(&operator.page("/desk/journal").await, &["difference accepted"]);
+        assert_shows(&operator.page("/desk/audit-log").await, &["difference accepted"]);
     }
 
     async fn debts_are_summed_by_direction_and_currency(world: World) {

@@ -61,12 +61,12 @@ async fn signed_in(world: &World, scopes: &[&str]) -> (Caller, String) {
     let browser = world.anonymous();
     let form = [
         ("key", person.api_key().expect("it was just made")),
-        ("back", "/desk/stuck"),
+        ("back", "/desk/issues"),
     ];
     let answer = desk_request(&browser, Method::POST, "/desk/sign-in", "", &form)
         .await
         .expect(303);
-    assert_eq!(answer.header("location"), Some("/desk/stuck"));
+    assert_eq!(answer.header("location"), Some("/desk/issues"));
     let cookie = answer
         .header("set-cookie")
         .expect("a browser gets a token")
@@ -94,7 +94,7 @@ pub async fn page_at(world: &World, path: &str) -> String {
 }
 
 async fn status(browser: &Caller, cookie: &str) -> u16 {
-    desk_request(browser, Method::GET, "/desk/stuck", cookie, &[])
+    desk_request(browser, Method::GET, "/desk/issues", cookie, &[])
         .await
         .status
         .as_u16()
@@ -139,7 +139,7 @@ on_either_database! {
     async fn large_unauthenticated_forms_are_not_read(world: World) {
         let (browser, long) = (world.anonymous(), "x".repeat(20_000));
         desk_request(&browser, Method::POST, "/desk/sign-in", "", &[("key", &long[..5_000])]).await.expect(400);
-        desk_request(&browser, Method::POST, "/desk/stuck/apply", "", &[("key", &long)]).await.expect(303);
+        desk_request(&browser, Method::POST, "/desk/issues/apply", "", &[("key", &long)]).await.expect(303);
         let mut raw = world.raw();
         raw.send(b"POST /desk/sign-in HTTP/1.1\r\nHost: localhost\r\nSec-Fetch-Site: same-origin\r\nTransfer-Encoding: chunked\r\n\r\n");
         assert_eq!(raw.response().status, Some(400));
@@ -256,7 +256,7 @@ on_either_database! {
         ManualRelay::new(&world, &[]).drain(&world).await;
         let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
         let its_page = format!("/desk/orders/{}", made["orderId"].as_str().expect("it has an id"));
-        for page in ["/desk/stuck", "/desk/orders", &its_page] {
+        for page in ["/desk/issues", "/desk/orders", &its_page] {
             let text = desk_request(&browser, Method::GET, page, &cookie, &[]).await.expect(200).text();
             assert!(text.contains("alert(") && !text.contains("<script>"), "{page}: {text}");
         }
@@ -289,7 +289,7 @@ on_either_database! {
         create(&shop, "unpaid").await;
         relay.drain(&world).await;
         let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
-        let page = desk_request(&browser, Method::GET, "/desk/stuck", &cookie, &[]).await.expect(200).text();
+        let page = desk_request(&browser, Method::GET, "/desk/issues", &cookie, &[]).await.expect(200).text();
         assert_eq!(page.matches(r#"<section class="card group">"#).count(), 1, "{page}");
         assert_eq!(page.matches("/desk/orders/ord_").count(), 2, "{page}");
     }
@@ -305,17 +305,17 @@ on_either_database! {
         relay.drain(&world).await;
         let pad = || world.database().execute(&format!("UPDATE orders SET document = rtrim(document) || '{}'", " ".repeat(11 << 20)));
         pad();
-        assert!(page_at(&world, "/desk/stuck").await.contains("These are the newest 2."));
+        assert!(page_at(&world, "/desk/issues").await.contains("These are the newest 2."));
         let reader = world.caller(TENANT, "reader", &["operations:read"]);
-        let first = reader.get("/v1/stuck").await.expect(200).json();
-        let rest = reader.get(&format!("/v1/stuck?cursor={}", first["nextCursor"].as_str().expect("there is more"))).await;
+        let first = reader.get("/v1/issues").await.expect(200).json();
+        let rest = reader.get(&format!("/v1/issues?cursor={}", first["nextCursor"].as_str().expect("there is more"))).await;
         assert_eq!([first, rest.expect(200).json()].map(|page| page["stuck"].as_array().map(Vec::len)), [Some(2), Some(1)]);
         let person = world.caller(TENANT, "anna", &["operations:manage"]);
         for id in operations {
             assert!(person.post(&format!("/v1/operations/{id}/retry"), &id, &json!({})).await.status.is_success());
         }
         pad();
-        assert!(page_at(&world, "/desk/journal").await.contains("after="), "the journal goes on with another page");
+        assert!(page_at(&world, "/desk/audit-log").await.contains("after="), "the journal goes on with another page");
     }
 
     async fn a_later_page_leads_back_to_the_newest(world: World) {
@@ -360,16 +360,16 @@ on_either_database! {
              SELECT tenant_id, 'dlv_1', 'web', '1042', 'refund_not_sent', '', '{\"detail\":\"Refunded <5>\"}', 'open', \
              created_at, created_at FROM tenants",
         );
-        let page = desk_request(&browser, Method::GET, "/desk/stuck", &cookie, &[]).await.expect(200).text();
-        for words in ["1 issue needs attention", "1042", "Refunded &#60;5&#62;", "/desk/deliveries/dlv_1/resolve"] {
+        let page = desk_request(&browser, Method::GET, "/desk/issues", &cookie, &[]).await.expect(200).text();
+        for words in ["1 issue needs attention", "1042", "Refunded &#60;5&#62;", "/desk/issues/dlv_1/resolve"] {
             assert!(page.contains(words), "{words} is not in {page}");
         }
-        let form = [("key", "k"), ("outcome", "done"), ("reason", "credit note 118"), ("back", "/desk/stuck")];
-        let answer = desk_request(&browser, Method::POST, "/desk/deliveries/dlv_1/resolve", &cookie, &form).await.expect(303);
-        assert_eq!(answer.header("location"), Some("/desk/stuck?done=resolve"));
-        let page = desk_request(&browser, Method::GET, "/desk/stuck", &cookie, &[]).await.expect(200).text();
+        let form = [("key", "k"), ("outcome", "done"), ("reason", "credit note 118"), ("back", "/desk/issues")];
+        let answer = desk_request(&browser, Method::POST, "/desk/issues/dlv_1/resolve", &cookie, &form).await.expect(303);
+        assert_eq!(answer.header("location"), Some("/desk/issues?done=resolve"));
+        let page = desk_request(&browser, Method::GET, "/desk/issues", &cookie, &[]).await.expect(200).text();
         assert!(page.contains("Nothing needs attention."), "{page}");
-        let journal = desk_request(&browser, Method::GET, "/desk/journal", &cookie, &[]).await.expect(200).text();
+        let journal = desk_request(&browser, Method::GET, "/desk/audit-log", &cookie, &[]).await.expect(200).text();
         assert!(journal.contains("handled manually") && journal.contains("credit note 118"), "{journal}");
     }
 
@@ -399,7 +399,7 @@ on_either_database! {
         let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
         let path = format!("/desk/orders/{}", order.json()["orderId"].as_str().expect("it has an id"));
         desk_request(&browser, Method::GET, &path, &cookie, &[]).await.expect(404);
-        for page in ["/desk", "/desk/orders", "/desk/orders.csv", "/desk/stuck", "/desk/connections", "/desk/journal"] {
+        for page in ["/desk", "/desk/orders", "/desk/orders.csv", "/desk/issues", "/desk/connections", "/desk/audit-log"] {
             let text = desk_request(&browser, Method::GET, page, &cookie, &[]).await.expect(200).text();
             assert!(!text.contains("cus_123") && !text.contains("ord_"), "{page}: {text}");
         }

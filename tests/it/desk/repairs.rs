@@ -120,13 +120,13 @@ on_either_database! {
             relay.drain(&world).await;
             assert_eq!(order(&shop, &order_id).await["status"], status, "{id}");
         }
-        assert!(operator.page("/desk/stuck").await.contains("needs a product for variant SHIRT (web#2)"));
+        assert!(operator.page("/desk/issues").await.contains("needs a product for variant SHIRT (web#2)"));
 
         // The ERP has the code TEE, but the operator has replaced it.
         operator.post("/desk/mappings", &[("source", "sku:TEE"), ("target", "TEE-NEW")]).await.expect(303);
         buy(&shop, "4", &json!([{"sku": "TEE", "variantId": "web#4", "qty": 1}])).await;
         relay.drain(&world).await;
-        assert!(operator.page("/desk/stuck").await.contains("needs a product for variant TEE (web#4)"));
+        assert!(operator.page("/desk/issues").await.contains("needs a product for variant TEE (web#4)"));
     }
 
     async fn a_sku_a_fee_and_a_tax_are_mapped_in_turn(world: World) {
@@ -173,7 +173,7 @@ on_either_database! {
         assert_eq!(odoo.with(|odoo| odoo.orders.len()), 2);
         operator.post("/desk/mappings", &[("source", "sku:TEE/old")]).await.expect(303);
         assert_eq!(values(&operator.page("/desk/mappings").await, "source"), ["line:fee", "tax:21"]);
-        let log = operator.page("/desk/journal").await;
+        let log = operator.page("/desk/audit-log").await;
         assert!(log.contains("SKU TEE/old") && log.contains("mapped to TEE") && log.contains("mapping removed"), "{log}");
 
         let path = format!("/desk/orders/{order_id}/erp");
@@ -240,11 +240,11 @@ on_either_database! {
         for form in [&[since][..], &[since, confirmed], &[since, reason], &[confirmed, reason]] {
             operator.post(&retry, form).await.expect(400);
         }
-        let issues = operator.page("/desk/stuck").await;
+        let issues = operator.page("/desk/issues").await;
         for action in ["retry", "close"] {
             let form = [("action", action), ("issue", values(&issues, "issue")[0]), confirmed, reason];
-            let response = operator.post("/desk/stuck/apply", &form).await.expect(303);
-            assert_eq!(response.header("location"), Some("/desk/stuck?done=partly"));
+            let response = operator.post("/desk/issues/apply", &form).await.expect(303);
+            assert_eq!(response.header("location"), Some("/desk/issues?done=partly"));
         }
         assert_eq!(world.count("interventions WHERE target_operation_id <> 'security'"), 0);
         operator.post(&retry, &[since, confirmed, reason]).await.expect(303);
@@ -261,13 +261,13 @@ on_either_database! {
         }
         let operator = Operator::new(&world).await;
         assert_eq!(operator.page("/desk/orders").await.matches("Needs attention").count(), 3);
-        let page = operator.page("/desk/stuck").await;
+        let page = operator.page("/desk/issues").await;
         let tokens = values(&page, "issue");
         let form = [("action", "close"), ("issue", tokens[0]), ("issue", tokens[2])];
-        assert!(operator.post("/desk/stuck", &form).await.expect(200).text().contains("Close 2 issues?"));
-        operator.post("/desk/stuck/apply", &form).await.expect(400);
-        operator.post("/desk/stuck/apply", &[&form[..], &[("reason", "test orders")]].concat()).await.expect(303);
-        assert_eq!(values(&operator.page("/desk/stuck").await, "issue"), [tokens[1]]);
+        assert!(operator.post("/desk/issues", &form).await.expect(200).text().contains("Close 2 issues?"));
+        operator.post("/desk/issues/apply", &form).await.expect(400);
+        operator.post("/desk/issues/apply", &[&form[..], &[("reason", "test orders")]].concat()).await.expect(303);
+        assert_eq!(values(&operator.page("/desk/issues").await, "issue"), [tokens[1]]);
         assert_eq!(operator.page("/desk/orders").await.matches("Needs attention").count(), 1);
     }
 
@@ -282,13 +282,13 @@ on_either_database! {
         let operator = Operator::new(&world).await;
         let page = operator.page(&format!("/desk/orders/{order_id}")).await;
         assert!(page.matches("card case").count() == 1 && page.contains("waits for this order"), "{page}");
-        for title in ["The ERP rejected the order", "Could not deliver"] {
-            let page = operator.page("/desk/stuck").await;
+        for title in ["The ERP rejected the order", "The ERP has not received"] {
+            let page = operator.page("/desk/issues").await;
             assert!(page.contains("1 issue needs attention") && page.contains(title), "{page}");
             let form = [("issue", values(&page, "issue")[0]), ("action", "close"), ("reason", "a test")];
-            operator.post("/desk/stuck/apply", &form).await.expect(303);
+            operator.post("/desk/issues/apply", &form).await.expect(303);
         }
-        assert!(operator.page("/desk/stuck").await.contains("Nothing needs attention"));
+        assert!(operator.page("/desk/issues").await.contains("Nothing needs attention"));
     }
 
     async fn a_paused_erp_gets_nothing_until_it_is_resumed(world: World) {
@@ -354,12 +354,12 @@ on_either_database! {
                '{"changes":[{"field":"quantity","line":"Mug","old":"2","new":"3"}]}', 'open', created_at, created_at FROM tenants"#,
         );
         let operator = Operator::new(&world).await;
-        for path in ["/desk/stuck", &format!("/desk/orders/{order_id}")] {
+        for path in ["/desk/issues", &format!("/desk/orders/{order_id}")] {
             let page = operator.page(path).await;
             assert!(page.contains("Quantity of Mug</th><td><del>2</del></td><td><ins>3</ins>"), "{page}");
         }
         assert!(operator.page("/desk/orders").await.contains("Needs attention"));
-        operator.post("/desk/deliveries/dlv_1/resolve", &[("outcome", "take")]).await.expect(400);
+        operator.post("/desk/issues/dlv_1/resolve", &[("outcome", "take")]).await.expect(400);
     }
 
     async fn each_repair_needs_its_scope(world: World) {
@@ -367,7 +367,7 @@ on_either_database! {
         let guest = Operator::with(&world, VIEW_SCOPES).await;
         let form = [("source", "sku:A"), ("target", "B"), ("connection", "erp"), ("action", "retry"), ("kind", "shipping"), ("version", "1")];
         for path in [
-            "/desk/mappings", "/desk/connections", "/desk/connections/pause", "/desk/stuck", "/desk/stuck/apply",
+            "/desk/mappings", "/desk/connections", "/desk/connections/pause", "/desk/issues", "/desk/issues/apply",
             &format!("/desk/orders/{order_id}/address"), &format!("/desk/orders/{order_id}/cancel"),
             &format!("/desk/operations/{operation_id}/retry"), &format!("/desk/operations/{operation_id}/resolve"),
         ] {

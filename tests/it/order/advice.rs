@@ -3,10 +3,12 @@
 
 use connector::erp::Capabilities;
 use model::body::Body;
+use model::booking::{Booking, Flaw, MissingSetting, Obstacle};
 use model::comparison::Comparison;
-use model::ledger::{Ledger, LedgerEvent, RefundedGoods, StateEvent};
-use order_service::issues::{Answer, Issue, IssueCode, IssueList};
-use order_service::order::{decision, differences, questions};
+use model::ledger::{DocumentKind, Ledger, LedgerEvent, RefundedGoods, ReversedPayment, StateEvent};
+use model::sale::Sale;
+use order_service::issues::{Answer, Issue, IssueCode, IssueList, OrderForm};
+use order_service::order::{bookkeeping, decision, differences, questions};
 use serde_json::{Value, json};
 
 pub(super) fn read<T: Body>(body: &Value) -> T {
@@ -35,6 +37,16 @@ fn event(text: &str) -> LedgerEvent {
     match text.split(' ').collect::<Vec<_>>()[..] {
         ["export"] => LedgerEvent::State(StateEvent::Exported),
         ["cancel"] => LedgerEvent::State(StateEvent::CancelledInErp),
+        ["hold"] => LedgerEvent::Held(true),
+        ["reverse", amount] => {
+            let payment = ReversedPayment {
+                id: Some("p".to_owned()),
+                reference: None,
+                amount: 30.into(),
+            };
+            let reversal = json!({"reference": "dispute", "amount": amount});
+            LedgerEvent::PaymentReversed(payment, read(&reversal))
+        }
         ["pay", amount] => {
             let mut payment = money(amount);
             payment["method"] = json!("card");
@@ -89,32 +101,32 @@ fn comparison(difference: &str, facts: &str) -> Comparison {
 #[rustfmt::skip]
 const ADVICE: &[(&str, &str, &str, &str)] = &[
     // A draft is cancelled or changed, and a posted document is reversed.
-    ("cancel", "net_sale 0 30", "invoice 30", "so reverse the invoice with a credit note of 30.00 EUR."),
-    ("cancel", "net_sale 0 30", "draft invoice 30", "so cancel the draft invoice."),
-    ("cancel", "net_sale 0 -10", "draft credit_note 10", "so cancel the draft credit note of 10.00 EUR."),
-    ("cancel", "net_sale 0 -10", "invoice 30, credit_note 40", "so reverse 10.00 EUR of the posted credit notes."),
-    ("cancel", "net_sale 0 -10", "invoice 30, draft credit_note 40", "so lower the draft credit notes by 10.00 EUR."),
+    ("cancel", "net_sale 0 30", "invoice 30", "so reverse the invoice with a credit note of 30.00 EUR in the ERP."),
+    ("cancel", "net_sale 0 30", "draft invoice 30", "so cancel the draft invoice in the ERP."),
+    ("cancel", "net_sale 0 -10", "draft credit_note 10", "so cancel the draft credit note of 10.00 EUR in the ERP."),
+    ("cancel", "net_sale 0 -10", "invoice 30, credit_note 40", "so reverse 10.00 EUR of the posted credit notes in the ERP."),
+    ("cancel", "net_sale 0 -10", "invoice 30, draft credit_note 40", "so lower the draft credit notes by 10.00 EUR in the ERP."),
     ("pay 30", "net_sale 30 26", "toInvoice 26", "The shop's: give the sale and its drafts the order's lines"),
     ("pay 30", "net_sale 30 26", "draft invoice 26", "The shop's: give the sale and its drafts the order's lines"),
     ("pay 30", "net_sale 30 26", "invoice 26", "The shop's: reverse the invoice, and invoice the sale again"),
     ("pay 30", "net_sale 30 37", "invoice 30, toInvoice 7", "The shop's: give the sale and its drafts the order's lines"),
-    ("pay 30, ship 3, return 1, refund 10", "net_sale 20 10", "invoice 30, credit_note 10, draft credit_note 10", "so cancel the draft credit note of 10.00 EUR."),
-    ("pay 30, ship 3, return 1, refund 10", "net_sale 20 10", "invoice 30, credit_note 10, credit_note 10", "so reverse 10.00 EUR of the posted credit notes."),
+    ("pay 30, ship 3, return 1, refund 10", "net_sale 20 10", "invoice 30, credit_note 10, draft credit_note 10", "so cancel the draft credit note of 10.00 EUR in the ERP."),
+    ("pay 30, ship 3, return 1, refund 10", "net_sale 20 10", "invoice 30, credit_note 10, credit_note 10", "so reverse 10.00 EUR of the posted credit notes in the ERP."),
     ("pay 30, ship 3, return 1, refund 10", "net_sale 20 10", "toInvoice 10", "Which amount is right?"),
 
     // A credit note of staff may stand for money that is owed, or that has gone back already.
     ("pay 30", "net_sale 30 20", "invoice 30, credit_note 10", "By mistake: reverse 10.00 EUR of the posted credit notes."),
     ("pay 30", "net_sale 30 20", "invoice 30, credit_note 10", "is to get that money: refund 10.00 EUR in the shop"),
-    ("pay 30", "net_sale 30 20", "invoice 30, credit_note 10", "has got that money: record it on the order's page"),
+    ("pay 30", "net_sale 30 20", "invoice 30, credit_note 10", "has got that money: record it here as returned"),
     ("pay 30", "net_sale 30 0", "invoice 30, credit_note 30, reversed 30", "To correct the invoice: invoice the sale again."),
-    ("pay 30", "net_sale 30 -10", "invoice 30, credit_note 40", "too high, so reverse 40.00 EUR of the posted credit notes."),
+    ("pay 30", "net_sale 30 -10", "invoice 30, credit_note 40", "too high, so reverse 40.00 EUR of the posted credit notes in the ERP."),
 
     // A credit note that seems to be missing may only lack its link.
-    ("pay 30, refund 10", "net_sale 20 30", "invoice 30", "Yes: give it the sale's number as its source. No: write a credit note of 10.00 EUR"),
+    ("pay 30, refund 10", "net_sale 20 30", "invoice 30", "Yes: give that credit note the sale's number as its source. No: write a credit note of 10.00 EUR"),
     ("pay 30, ship 2, refund 10 mug, broken", "net_sale 20 30", "invoice 30, credit_note 10, toInvoice 10", "Write a credit note of 10.00 EUR for the goods that were really refunded"),
 
     // A new export would ship the goods again.
-    ("pay 30", "missing_sale", "", "No: have an administrator export the order again."),
+    ("pay 30", "missing_sale", "", "No: ask your administrator to export the order again."),
     ("pay 30, ship 1", "missing_sale", "", "No: enter it with those goods as shipped"),
     ("cancel", "missing_sale", "invoice 30", "No: reverse what is left of them"),
 
@@ -124,10 +136,10 @@ const ADVICE: &[(&str, &str, &str, &str)] = &[
     ("pay 30", "excess 3 4", "", "As a gift or a replacement: accept the difference"),
 
     // Money
-    ("pay 30", "net_paid 30 0", "", "never came: record the reversal on the order's page."),
+    ("pay 30", "net_paid 30 0", "", "never came: record the reversal here."),
     ("pay 30", "net_paid 30 60", "", "No: move no money, and book 30.00 EUR as an outgoing payment"),
     ("", "net_paid 0 30", "", "Yes: mark the order as paid in the shop."),
-    ("pay 20", "net_paid 20 30", "", "Yes: record it on the order's page, with a method that the service does not book."),
+    ("pay 20", "net_paid 20 30", "", "Yes: record it here as a further payment, with a method that the service does not book."),
 ];
 
 fn issue_about(events: &str, difference: &str, books: &str) -> Issue {
@@ -144,22 +156,153 @@ fn the_advice_follows_the_documents() {
     }
 }
 
-#[test]
-fn choices_follow_a_question_and_nothing_is_to_be_deleted() {
-    let computed = ADVICE
-        .iter()
-        .map(|(events, difference, books, _)| issue_about(events, difference, books));
-    let fixed = IssueCode::ALL.iter().map(|code| Issue::new(*code));
+/// The issues that the bookkeeping leaves to staff.
+fn bookkeeping_issues() -> Vec<Issue> {
+    let ledger = ledger("pay 30, refund 10");
+    let sale = Sale::default();
+    let (expected, found) = (30.into(), 20.into());
 
-    for issue in computed.chain(fixed) {
-        let text = issue.text();
-        if !issue.offered_choices().is_empty() {
-            assert!(issue.statement().ends_with('?'), "{text}");
+    let flaws = [
+        Flaw::Total { expected, found },
+        Flaw::Tax {
+            rate: 19.into(),
+            expected,
+            found,
+        },
+        Flaw::OtherBuyer {
+            addressee: "Jana Novak".to_owned(),
+        },
+        Flaw::NoVatNumber {
+            country: "AT".to_owned(),
+        },
+        Flaw::MissingSetting(MissingSetting::TaxFreeReason {
+            scope: "EU".to_owned(),
+        }),
+    ];
+    let mut obstacles = vec![
+        Obstacle::DraftInvoice,
+        Obstacle::PartlyInvoiced,
+        Obstacle::NotInvoiced,
+        Obstacle::DraftCreditNote,
+        Obstacle::PossiblyPaidOut {
+            refund_id: "r".to_owned(),
+            amount: 10.into(),
+            bookings: vec!["BNK/7".to_owned()],
+        },
+        Obstacle::NoJournalCovers {
+            refund_id: "r".to_owned(),
+            amount: 10.into(),
+        },
+        Obstacle::PaidOutInWrongJournal {
+            refund_id: "r".to_owned(),
+            amount: 10.into(),
+        },
+        Obstacle::NoEmailAddress {
+            number: "INV/1".to_owned(),
+        },
+        Obstacle::MailFailed {
+            number: "INV/1".to_owned(),
+        },
+    ];
+    let kind = DocumentKind::Invoice;
+    obstacles.extend(flaws.map(|flaw| Obstacle::Unproven { kind, flaw }));
+
+    let mut issues = Vec::new();
+    for obstacle in obstacles {
+        issues.extend(bookkeeping::issues(&[obstacle], &ledger, &sale));
+    }
+    issues.push(bookkeeping::issue_of_missing_step(
+        &Booking::CreateInvoice,
+        &ledger,
+        &sale,
+    ));
+    issues
+}
+
+/// The issues whose advice the service computes from an order.
+fn computed_issues() -> Vec<Issue> {
+    let mut issues = bookkeeping_issues();
+
+    for (events, difference, books, _) in ADVICE {
+        issues.push(issue_about(events, difference, books));
+    }
+    for difference in ["not_stopped", "not_released", "payer 30 30"] {
+        issues.push(issue_about("pay 30", difference, ""));
+    }
+
+    for events in [
+        "pay 30, cancel",
+        "pay 30, hold",
+        "pay 30, refund 30",
+        "pay 30, reverse 30",
+        "pay 30, ship 3, reverse 30",
+    ] {
+        let of_ledger = issues_after(events);
+        assert!(!of_ledger.is_empty(), "{events}");
+        issues.extend(of_ledger);
+    }
+
+    issues.push(decision::hold_not_applied("the ERP's own words"));
+    issues
+}
+
+#[test]
+fn an_issue_says_in_one_sentence_what_is_wrong_and_then_what_to_do() {
+    let words = |text: &str| text.split_whitespace().count();
+
+    let computed = computed_issues();
+    for issue in &computed {
+        let wording = issue.wording();
+        assert!(!wording.what_to_do.is_empty(), "{wording:?}");
+    }
+
+    let fixed = IssueCode::ALL.iter().map(|code| Issue::new(*code).value("X"));
+    for issue in computed.into_iter().chain(fixed) {
+        let text = issue.main_text();
+        let wording = issue.wording();
+        let choices = issue.offered_choices();
+
+        let first = &wording.what_is_wrong;
+        let is_one_statement = first.ends_with('.') && !first.contains(". ") && !first.contains('?');
+        assert!(is_one_statement, "{text}");
+
+        assert!(words(first) <= 25, "{text}");
+        assert!(words(&wording.what_to_do) <= 55, "{text}");
+        assert!(choices.iter().all(|one| words(&one.step) <= 25), "{text}");
+
+        // A question comes last, next to its answers.
+        let questions = wording.what_to_do.matches('?').count();
+        assert_eq!(questions == 1, wording.what_to_do.ends_with('?'), "{text}");
+        assert!(choices.is_empty() || questions == 1, "{text}");
+
+        // Options, commands and codes are for an administrator.
+        for technical in ["--", "'shop ", "'erp ", "'stock ", "`", "_", "{"] {
+            assert!(!text.contains(technical), "{text}");
         }
 
         // An audit trail keeps every document that was ever posted.
-        for forbidden in ["Delete ", "delete ", "called off", "refunded in full", "{"] {
+        for forbidden in ["Delete ", "delete ", "called off", "refunded in full"] {
             assert!(!text.contains(forbidden), "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_step_that_the_service_can_take_has_its_form() {
+    let fixed = IssueCode::ALL.iter().map(|code| Issue::new(*code));
+
+    for issue in computed_issues().into_iter().chain(fixed) {
+        let text = issue.main_text();
+
+        for (step, form) in [
+            ("record the reversal", OrderForm::Reversal),
+            ("as a further payment", OrderForm::FurtherPayment),
+            ("returned outside the shop", OrderForm::ReturnedMoney),
+            ("cancel the order.", OrderForm::Cancellation),
+            ("cancel the order here", OrderForm::Cancellation),
+        ] {
+            let has_form = issue.offered_forms().contains(&form);
+            assert!(has_form || !text.contains(step), "{form:?}: {text}");
         }
     }
 }

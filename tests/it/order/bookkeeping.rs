@@ -82,11 +82,11 @@ impl<'a> PaidOrder<'a> {
     async fn resolve(&self, body: Value) -> u16 {
         let scopes = ["operations:read", "operations:manage"];
         let operator = self.world.caller(TENANT, "operator", &scopes);
-        let page = operator.get("/v1/stuck").await.expect(200).json();
+        let page = operator.get("/v1/issues").await.expect(200).json();
         let issue_id = page["deliveries"][0]["deliveryId"].as_str().expect("an id");
 
         let key = hex::encode(Sha256::digest(format!("{issue_id} {body}")));
-        let path = format!("/v1/deliveries/{issue_id}/resolve");
+        let path = format!("/v1/issues/{issue_id}/resolve");
         operator.post(&path, &key, &body).await.status.as_u16()
     }
 
@@ -333,7 +333,7 @@ on_both_databases! {
         assert_eq!((open_issues(), world.count("issues")), (1, 1));
 
         let operator = Operator::new(&world).await;
-        let list = operator.page("/desk/stuck").await;
+        let list = operator.page("/desk/issues").await;
         assert!(list.contains("at 7 % would be booked on") && list.contains("--accept-revenue-account 7"), "{list}");
         let page = operator.page(&format!("/desk/orders/{}", first.id)).await;
         for part in ["a setting of the connection", "Checked: net sale, goods.", "Not checked: tax, net paid."] {

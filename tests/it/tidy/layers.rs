@@ -22,6 +22,7 @@ const LAYERS: &[&str] = &[
     "telemetry",
     "config",
     "problem",
+    "renamed",
     "id",
 ];
 

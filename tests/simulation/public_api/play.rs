@@ -528,7 +528,7 @@ impl Play<'_> {
     fn listed_issues(&self) -> Vec<String> {
         let mut codes = Vec::new();
 
-        let mut path = "/v1/stuck?limit=100".to_owned();
+        let mut path = "/v1/issues?limit=100".to_owned();
         loop {
             let page = self.system.get(&path);
             for list in ["stuck", "deliveries"] {
@@ -540,7 +540,7 @@ impl Play<'_> {
             let Some(cursor) = page["nextCursor"].as_str() else {
                 return codes;
             };
-            path = format!("/v1/stuck?limit=100&cursor={cursor}");
+            path = format!("/v1/issues?limit=100&cursor={cursor}");
         }
     }
 

@@ -251,7 +251,7 @@ pub fn inbox(world: &World, settings: &[(&str, &str)]) -> Inbox {
 /// Like [`inbox`], on any database.
 pub fn inbox_on(database: &Database, settings: &[(&str, &str)]) -> Inbox {
     // The captures have fixed dates, and a refund older than the key retention raises an issue.
-    let retention = [("ORDERS_KEY_MEMORY", "36500d")];
+    let retention = [("ORDERS_KEY_RETENTION", "36500d")];
     let all: Vec<(&str, &str)> = FAST
         .iter()
         .chain(&retention)

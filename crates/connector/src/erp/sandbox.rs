@@ -91,15 +91,26 @@ model::token_enum! {
     /// The failures that an order can request.
     enum InjectedFault {
         /// The order is accepted, and the first response is lost.
-        LostResponse = "lost-answer",
+        LostResponse = "lost-response",
         /// The first attempts find the sandbox down.
         Down = "down",
         /// The order is rejected.
-        Reject = "refuse",
+        Reject = "reject",
         /// The response is delayed.
         Slow = "slow",
         /// The order already exists, as if an earlier attempt had arrived.
         Duplicate = "duplicate",
+    }
+}
+
+impl InjectedFault {
+    /// The fault with this name, which may be one of the two deprecated names.
+    fn named(name: &str) -> Option<InjectedFault> {
+        match name {
+            "lost-answer" => Some(InjectedFault::LostResponse),
+            "refuse" => Some(InjectedFault::Reject),
+            _ => InjectedFault::from_text(name),
+        }
     }
 }
 
@@ -178,7 +189,7 @@ impl Sandbox {
         let fault = choice(
             message,
             FAULT_FIELD,
-            InjectedFault::from_text,
+            InjectedFault::named,
             InjectedFault::TEXTS,
         )?;
 

@@ -251,7 +251,7 @@ fn conflict_issue(subject: &str, ours: &OurOrder, edit: &ShopEdit) -> Issue {
 
     let changes_address = address_fields(ours.ledger.order()) != address_fields(&edit.wanted);
     if ours.has_corrected_address && changes_address {
-        return issue.detail("The old address is the corrected one, so check which is right.");
+        return issue.detail("The old address is the corrected one.");
     }
 
     issue

@@ -111,8 +111,9 @@ impl InboxPlanner<'_> {
         };
 
         if current.anonymized {
-            let detail = "The shop anonymised the order before its import. If the ERP needs it, enter it by hand.";
-            self.raise(Issue::new(IssueCode::OrderUnreadable).detail(detail));
+            let advice = "The shop anonymised the order before its import. If the ERP needs the \
+                          order, enter it there by hand. Then choose Done.";
+            self.raise(Issue::new(IssueCode::OrderUnreadable).advice(advice));
             return;
         }
 

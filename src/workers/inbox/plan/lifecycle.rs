@@ -137,15 +137,18 @@ impl InboxPlanner<'_> {
         let issue =
             Issue::new(IssueCode::PaymentFailed).erp_reference(ours.erp_reference.as_deref());
         if balance.net_paid() <= Decimal::ZERO {
-            let advice = "The order is still being delivered. Check the payment. To stop the \
-                          goods, cancel the order in the shop.";
+            let advice = "The order is still being delivered. Check the payment with your payment \
+                          provider. To stop the goods, cancel the order in the shop.";
             self.raise(issue.detail(advice));
             return;
         }
 
-        let advice = "It is recorded as paid. If the money is still with you, correct the status \
-                      in the shop.";
-        self.raise(money_issues::offering_reversal(issue, advice, ledger));
+        let detail = "The order is recorded as paid.";
+        let issue = issue.choices(&[(
+            "No, the money is still with you",
+            "correct the order's status in the shop",
+        )]);
+        self.raise(money_issues::offering_reversal(issue, detail, ledger));
     }
 
     /// How the shop has ended the order, or `None` if the order goes on.

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::{InboxAction, InboxCommand, InboxPlanner, OurOrder, refund_taxes};
 use crate::db::{self, Timestamp};
-use crate::issues::{Issue, IssueCode, IssueState, refund_subject};
+use crate::issues::{Issue, IssueCode, IssueState, OrderForm, refund_subject};
 
 /// The most refunds of one order that are sent.
 const MAX_REFUNDS: usize = 20;
@@ -334,9 +334,9 @@ impl<'a> InboxPlanner<'a> {
             let deleted = Issue::new(IssueCode::RefundDeleted)
                 .subject(&self.refund_subject(&format!("{}/deleted", issue.subject)))
                 .value("from before the payment")
-                .detail(
-                    "The customer has paid that much less. Collect the unpaid rest, and record it \
-                     on the order's page.",
+                .advice(
+                    "The customer has paid that much less. Collect the unpaid rest, record it on \
+                     the order's page, and choose Done.",
                 );
             self.raise(deleted);
         }
@@ -409,9 +409,11 @@ impl<'a> InboxPlanner<'a> {
 
         if self.is_too_old_to_send(ours, refund.refunded_at) {
             let mut detail = "An operator may have booked it long ago.".to_owned();
+            let mut not_sent = not_sent;
             let would_still_ship = self.facts.current.stage == Stage::Refunded && ours.is_active();
             if would_still_ship {
                 detail += " The order is not cancelled here: to stop the delivery, cancel it.";
+                not_sent = not_sent.forms(&[OrderForm::Cancellation]);
             }
             self.raise(not_sent.detail(&detail));
             return;

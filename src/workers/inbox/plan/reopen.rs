@@ -87,7 +87,8 @@ impl InboxPlanner<'_> {
         }
 
         if is_being_cancelled {
-            let detail = "That follows when the ERP has responded to the cancellation.";
+            let detail = "Wait: the service reopens the order by itself when the ERP has responded \
+                          to the cancellation.";
             self.raise(reopening_waits(detail));
             return;
         }

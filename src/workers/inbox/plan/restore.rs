@@ -10,7 +10,7 @@
 use std::borrow::Cow;
 
 use connector::shop::{ShopRefund, Snapshot, Stage};
-use model::order::diff::{self, ChangedField};
+use model::order::diff::{self, ChangedField, OrderChange};
 
 use super::{InboxFacts, InboxPlanner, OurOrder};
 use crate::db;
@@ -25,6 +25,9 @@ pub struct Arrival<'a> {
     /// Whether we have fetched the snapshot, and no webhook event has announced a change since the
     /// last applied one. A shop whose clock was put back announces its changes, a restore does not.
     pub is_unannounced: bool,
+    /// Whether the shop has lost other orders or their changes. The shop is asked for that only if
+    /// the snapshot [may hide a loss](may_hide_loss).
+    pub has_lost_other_orders: bool,
     /// The order's issues, including closed ones.
     pub issues: &'a [(Issue, IssueState)],
 }
@@ -60,10 +63,32 @@ pub fn is_rolled_back(applied: &Snapshot, incoming: &Snapshot, arrival: Arrival<
         return arrival.is_unannounced;
     }
 
+    if arrival.has_lost_other_orders {
+        return true;
+    }
+
     // A restored shop soon cancels the orders that its backup has as unpaid, with a new date.
     let has_lost_payment = applied.payment.is_some() && incoming.payment.is_none();
     let is_later = incoming.modified_at > applied.modified_at;
     is_later && has_lost_payment && incoming.stage == Stage::Cancelled
+}
+
+/// Whether `incoming` has a later date, and takes back a payment, a refund or a cancellation, or
+/// changes the order's content. Staff may have done that. But an order looks the same if a restore
+/// has rolled it back, and it was saved again before the next poll.
+#[must_use]
+pub fn may_hide_loss(applied: &Snapshot, incoming: &Snapshot) -> bool {
+    let is_later = incoming.modified_at > applied.modified_at;
+    if !is_later || incoming.incomplete {
+        return false;
+    }
+
+    let lacks_payment = applied.payment.is_some() && incoming.payment.is_none();
+    let mut refund_ids = applied.refund_ids.iter();
+    let lacks_refund = refund_ids.any(|id| !incoming.refund_ids.contains(id));
+    let is_reopened = applied.stage == Stage::Cancelled && incoming.stage == Stage::Purchased;
+
+    lacks_payment || lacks_refund || is_reopened || !lost_edits(applied, incoming).is_empty()
 }
 
 /// Whether an open issue says that the shop has lost something of the order.
@@ -88,8 +113,8 @@ fn issue_about_losses(applied: &Snapshot, incoming: &Snapshot) -> Option<Issue> 
             return None;
         }
 
-        let advice = "The order stands here and in the ERP, with its payments and refunds. Do not \
-                      enter it in the shop again: it would be delivered twice. Choose Done, and \
+        let advice = "The service and the ERP still have the order, with its payments and \
+                      refunds. Do not enter it in the shop again: it would be delivered twice. Choose Done, and \
                       tell the customer of shipments yourself.";
         return Some(
             issue
@@ -150,13 +175,9 @@ fn describe_losses(applied: &Snapshot, incoming: &Snapshot, refund_ids: &[String
         );
     }
 
-    if let (Ok(before), Ok(now)) = (&applied.order, &incoming.order) {
-        // Neither a product's current SKU nor the wait for the payment is an edit of the order.
-        let mut changes = diff::between(now, before);
-        changes.retain(|change| !matches!(change.field, ChangedField::Sku | ChangedField::Hold));
-        if !changes.is_empty() {
-            losses.push(format!("an edit ({})", diff::describe(&changes)));
-        }
+    let edits = lost_edits(applied, incoming);
+    if !edits.is_empty() {
+        losses.push(format!("an edit ({})", diff::describe(&edits)));
     }
 
     if applied.status != incoming.status {
@@ -166,6 +187,18 @@ fn describe_losses(applied: &Snapshot, incoming: &Snapshot, refund_ids: &[String
         ));
     }
     losses
+}
+
+/// The edits that would turn the order of `incoming` into that of `applied`.
+fn lost_edits(applied: &Snapshot, incoming: &Snapshot) -> Vec<OrderChange> {
+    let (Ok(before), Ok(now)) = (&applied.order, &incoming.order) else {
+        return Vec::new();
+    };
+
+    // Neither a product's current SKU nor the wait for the payment is an edit of the order.
+    let mut changes = diff::between(now, before);
+    changes.retain(|change| !matches!(change.field, ChangedField::Sku | ChangedField::Hold));
+    changes
 }
 
 impl InboxPlanner<'_> {

@@ -108,11 +108,11 @@ async fn follow(play: &mut Play<'_>, code: &str, issue_id: &str, ledger: &Ledger
         // A new address for goods that have left is passed on to the carrier.
         "change_rejected" => {
             let done = json!({"outcome": "done", "reason": "The carrier knows."});
-            post(play, &format!("/v1/deliveries/{issue_id}/resolve"), &done).await;
+            post(play, &format!("/v1/issues/{issue_id}/resolve"), &done).await;
         }
         "refunded_goods_unclear" => {
             let answer = json!({"outcome": "answer", "answer": "unshipped"});
-            post(play, &format!("/v1/deliveries/{issue_id}/resolve"), &answer).await;
+            post(play, &format!("/v1/issues/{issue_id}/resolve"), &answer).await;
         }
         "paid_not_refunded" => {
             let amount = whole(ledger.refund_due().unwrap_or_default());

@@ -62,7 +62,7 @@ on_postgres! {
         shop.tenant.change("sale.order", "true", &json!({"partner_invoice_id": stranger}));
         shop.ship(1).await;
         shop.expect_books("17.80 draft 8400/19% | ", &["invoicing_incomplete"]);
-        shop.expect_advice(&["addressed to Otto Fremd", "Give it the right customer"]).await;
+        shop.expect_advice(&["addressed to Otto Fremd", "Give the draft the right customer"]).await;
 
         shop.write_document(&json!({"partner_id": buyer}));
         shop.settle().await;

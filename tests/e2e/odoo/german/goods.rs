@@ -52,7 +52,7 @@ on_postgres! {
         tenant.create("sale.order.line", &line);
         shop.ship(1).await;
         shop.expect_books(BOOKS, &["goods_returned"]);
-        shop.expect_advice(&["What does the customer get", "Other goods in exchange: refund nothing, and accept"]).await;
+        shop.expect_advice(&["What does the customer get", "Other goods in exchange: refund nothing, add the other goods"]).await;
 
         shop.resolve(&json!({"outcome": "accept", "reason": "Exchanged for a larger one."})).await;
         world.database().execute("UPDATE order_checks SET due_at = ordered_at");

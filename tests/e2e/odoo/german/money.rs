@@ -85,7 +85,7 @@ on_postgres! {
         shop.buy_and_ship(MUG, 1).await;
         shop.set_status("on-hold").await;
         shop.expect_books(&format!("{INVOICED} | 17.80"), &["payment_in_doubt"]);
-        shop.expect_advice(&["record the reversal, and refund nothing"]).await;
+        shop.expect_advice(&["record the reversal here, and refund nothing"]).await;
 
         shop.record_chargeback().await;
         shop.expect_books(&format!("{INVOICED} | 17.80"), &["payment_reversed"]);
@@ -99,7 +99,7 @@ on_postgres! {
         shop.buy_and_ship(MUG, 1).await;
         shop.set_status("failed").await;
         shop.expect_books(&format!("{INVOICED} | 17.80"), &["payment_failed"]);
-        shop.expect_advice(&["record the reversal, and refund nothing"]).await;
+        shop.expect_advice(&["record the reversal here, and refund nothing"]).await;
 
         shop.record_chargeback().await;
         shop.book_outgoing("17.80").await;

@@ -234,7 +234,7 @@ fn the_served_spec_and_the_policy_state_the_configured_durations() {
     on_sqlite(|world| async move {
         world
             .restart(&[
-                ("ORDERS_REPLAY_WINDOW", "3d"),
+                ("ORDERS_RESPONSE_TTL", "3d"),
                 ("ORDERS_WAIT_LIMIT", "1500ms"),
             ])
             .await;

@@ -217,9 +217,9 @@ pub const READS: &[ReadRecipe] = &[
         ("messages", "template"),
     ),
     read(
-        "stuckList",
+        "issuesList",
         &[AN_ORDER, Step::Sql(UNRESOLVED)],
-        "/v1/stuck",
+        "/v1/issues",
         ("operations", "updated_at"),
     ),
     read(
@@ -669,7 +669,7 @@ pub const REJECTIONS: &[Rejection] = &[
         post("/v1/operations/{operationId}/resolve", GIVEN_UP),
     ),
     rejection(
-        "deliveriesResolve",
+        "issuesResolve",
         Code::DeliveryNotStuck,
         &[AN_ORDER],
         DEALT_WITH,

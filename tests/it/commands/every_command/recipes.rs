@@ -98,7 +98,7 @@ pub const SENT: &str = "INSERT INTO issues (tenant_id, issue_id, channel, extern
      FROM orders WHERE order_id = '{orderId}'";
 /// How that is decided.
 pub const DEALT_WITH: Call = post(
-    "/v1/deliveries/dlv_{orderId}/resolve",
+    "/v1/issues/dlv_{orderId}/resolve",
     r#"{"outcome":"done","reason":"a test"}"#,
 );
 

@@ -42,7 +42,7 @@ async fn accept(world: &World, operator: &Caller) {
     let decision = json!({"outcome": "done", "reason": "agreed by phone"});
     operator
         .post(
-            &format!("/v1/deliveries/{issue_id}/resolve"),
+            &format!("/v1/issues/{issue_id}/resolve"),
             issue_id,
             &decision,
         )

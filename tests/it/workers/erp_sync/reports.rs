@@ -217,7 +217,7 @@ on_both_databases! {
         assert_eq!(check_of(&shop, &failing).await["verdict"], "not_checked");
         assert_eq!(check_of(&shop, &healthy).await["verdict"], "agrees");
         assert_eq!((world.count("shipments"), open_issues(&world)), (0, vec![json!("report_invalid")]));
-        let issues = shop.get("/v1/stuck").await.expect(200).text();
+        let issues = shop.get("/v1/issues").await.expect(200).text();
         assert!(issues.contains("/sale/lines/0/retuned: Unknown field"), "{issues}");
         let connections = shop.get("/v1/connections").await.expect(200).text();
         assert!(connections.contains("returned 500"), "{connections}");

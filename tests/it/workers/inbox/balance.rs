@@ -80,7 +80,7 @@ async fn close(world: &World) {
     operator(world)
         .0
         .post(
-            &format!("/v1/deliveries/{issue_id}/resolve"),
+            &format!("/v1/issues/{issue_id}/resolve"),
             &issue_id,
             &decision,
         )
@@ -114,7 +114,7 @@ async fn answer_about_same_money(world: &World, answer: &str) -> Ledger {
     assert_eq!(codes(world), ["refund_may_be_reversal"]);
 
     let issue_id = column(world, "issue_id", "issues").remove(0);
-    let path = format!("/v1/deliveries/{issue_id}/resolve");
+    let path = format!("/v1/issues/{issue_id}/resolve");
     let decision = json!({"outcome": "answer", "answer": answer});
     let (desk, _) = operator(world);
     desk.post(&path, "answer", &decision).await.expect(200);
@@ -347,7 +347,7 @@ on_either_database! {
 
         charge_back(&world).await;
         assert!(has_only(&world, "payment_reversed") && text(&world).contains("by hand"));
-        assert!(text(&world).contains("nothing has shipped, cancel the order"));
+        assert!(text(&world).contains("No: cancel the order."));
         assert_eq!(types(&erp), ["order.created", "payment.received"]);
 
         save(&world, &shop, &mugs(10, "cancelled", 2)).await;

@@ -12,16 +12,29 @@ use support::wait::until;
 const PAGE: &str = include_str!("../../../../docs/guides/woocommerce.md");
 const DEMO: [(&str, &str); 2] = [("ORDERS_DEMO", "on"), ("ORDERS_RELAY", "on")];
 
+/// The `sh` blocks of one section of the page. Other sections may have any number of their own.
+fn commands_under(heading: &str) -> Vec<&'static str> {
+    let section = PAGE
+        .split("\n## ")
+        .find(|section| section.lines().next() == Some(heading))
+        .unwrap_or_else(|| panic!("the page has no section '{heading}'"));
+
+    let fences = Regex::new("(?s)```sh\n(.*?)```").expect("the pattern is valid");
+    fences
+        .captures_iter(section)
+        .map(|block| block.extract::<1>().1[0])
+        .collect()
+}
+
 #[test]
 fn documented_commands_import_an_order() {
-    let fences = Regex::new("(?s)```sh\n(.*?)```").expect("the pattern is valid");
-    let blocks: Vec<&str> = fences
-        .captures_iter(PAGE)
-        .map(|block| block.extract::<1>().1[0])
-        .collect();
-    let [secret, connect, send, list] = blocks[..] else {
-        panic!("a secret, a shop, a webhook and a query")
+    let [secret, connect] = commands_under("Connect without write access")[..] else {
+        panic!("one command makes a secret, and one registers the shop")
     };
+    let [send, list] = commands_under("Try it without a shop")[..] else {
+        panic!("one command sends a webhook, and one lists the orders")
+    };
+
     let database = Database::empty(Dialect::Sqlite);
     let first_start = Process::serve(database.url(), &DEMO);
     let key = Regex::new("osk_[0-9a-f]{64}").expect("the pattern is valid");

@@ -36,9 +36,9 @@ on_either_database! {
         send(&world, &shop, &order("05a", json!({}))).await;
         world.database().execute("UPDATE orders SET status = 'confirmed'");
         send(&world, &shop, &order("05b", json!({}))).await;
-        let shown = desk.get("/v1/stuck").await.expect(200).json()["deliveries"][0]["deliveryId"].take();
+        let shown = desk.get("/v1/issues").await.expect(200).json()["deliveries"][0]["deliveryId"].take();
         send(&world, &shop, &order("05c", json!({"refunds": [{"id": 31, "total": "-500"}]}))).await;
-        let path = format!("/v1/deliveries/{}/resolve", shown.as_str().expect("an id"));
+        let path = format!("/v1/issues/{}/resolve", shown.as_str().expect("an id"));
         desk.post(&path, "done", &json!({"outcome": "done", "reason": "changed in the ERP"})).await.expect(200);
         assert!(has_only(&world, "refund_not_sent"));
     }
@@ -65,7 +65,7 @@ on_either_database! {
         send(&world, &shop, &order("23a", json!({"id": 1, "fee_lines": vec![0; 50_000]}))).await;
         send(&world, &shop, &order("23a", json!({"id": 2, "status": "odd", "number": "9".repeat(100_000)}))).await;
         send(&world, &shop, &order("23a", json!({"id": "9".repeat(100_000)}))).await;
-        let page = world.caller(TENANT, "anna", DESK).get("/v1/stuck").await.expect(200).json();
+        let page = world.caller(TENANT, "anna", DESK).get("/v1/issues").await.expect(200).json();
         assert_eq!(page["deliveries"].as_array().map(Vec::len), Some(3));
         assert!(page.to_string().contains("more than 2000 entries") && page.to_string().len() < 4_000);
     }
@@ -157,7 +157,7 @@ on_either_database! {
         empty["meta_data"].as_array_mut().expect("a list").reverse();
         send(&world, &shop, &empty).await;
         let desk = world.caller(TENANT, "anna", DESK);
-        let page = desk.get("/v1/stuck").await.expect(200).json();
+        let page = desk.get("/v1/issues").await.expect(200).json();
         let [entry] = &page["deliveries"].as_array().expect("a list")[..] else { panic!("one entry: {page}") };
         let told = ["externalOrderNumber", "customer", "amount", "shopLink"].map(|name| entry[name].clone());
         let admin = "http://127.0.0.1:18120/wp-admin/post.php?post=64&action=edit";
@@ -165,7 +165,7 @@ on_either_database! {
         assert_eq!(told, [json!("64"), json!("Jana Testovičová"), json!("23.98 EUR"), json!(admin)]);
         assert!(entry["detail"].as_str().is_some_and(|detail| !detail.contains('/')), "no pointers: {entry}");
 
-        let path = format!("/v1/deliveries/{}/resolve", entry["deliveryId"].as_str().expect("it has a name"));
+        let path = format!("/v1/issues/{}/resolve", entry["deliveryId"].as_str().expect("it has a name"));
         desk.post(&path, "done", &json!({"outcome": "done", "reason": "made by hand"})).await.expect(200);
         send(&world, &shop, &empty).await;
         assert_eq!(codes(&world), Vec::<String>::new(), "it does not come back");
@@ -191,12 +191,12 @@ on_either_database! {
         }
         assert_eq!(codes(&world).len(), 2);
         let desk = world.caller(TENANT, "anna", DESK);
-        let page = desk.get("/v1/stuck").await.expect(200).json();
+        let page = desk.get("/v1/issues").await.expect(200).json();
         let [entry] = &page["deliveries"].as_array().expect("a list")[..] else { panic!("one entry: {page}") };
         for words in ["5.00 EUR", "2 of 'Hrnček ručná výroba' instead of 3"] {
             assert!(entry["detail"].as_str().is_some_and(|detail| detail.contains(words)), "{entry}");
         }
-        let path = format!("/v1/deliveries/{}/resolve", entry["deliveryId"].as_str().expect("it has a name"));
+        let path = format!("/v1/issues/{}/resolve", entry["deliveryId"].as_str().expect("it has a name"));
         desk.post(&path, "done", &json!({"outcome": "done", "reason": "changed in the ERP"})).await.expect(200);
         assert_eq!(codes(&world), Vec::<String>::new());
     }
@@ -213,7 +213,7 @@ on_either_database! {
         let shop = Woo::connect(&world);
         send(&world, &shop, &Capture::read("20").json()).await;
         send(&world, &shop, &json!({"id": 46})).await;
-        let entry = world.caller(TENANT, "anna", DESK).get("/v1/stuck").await.expect(200).json()["deliveries"][0].take();
+        let entry = world.caller(TENANT, "anna", DESK).get("/v1/issues").await.expect(200).json()["deliveries"][0].take();
         let path = format!("/v1/orders/{}/cancel", entry["orderId"].as_str().expect("the order is here"));
         world.shop().post(&path, "cancel", &json!({})).await.expect(200);
         let inbox = inbox(&world, &[]);

@@ -241,6 +241,6 @@ on_either_database! {
         work(&world, &inbox(&world, &[])).await;
         assert_eq!(orders(&world).len(), 1);
         assert_eq!(codes(&world).len(), 1);
-        assert!(text(&world).contains("custom status 'processing'"), "{:?}", codes(&world));
+        assert!(text(&world).contains("its status 'processing'"), "{:?}", codes(&world));
     }
 }

@@ -35,10 +35,10 @@ on_either_database! {
         world.database().execute("UPDATE api_keys SET scopes = 'orders:write' WHERE client_id = 'woocommerce/sk'");
 
         let desk = world.caller(TENANT, "anna", DESK);
-        let page = desk.get("/v1/stuck").await.expect(200).json();
+        let page = desk.get("/v1/issues").await.expect(200).json();
         let found = &page["deliveries"][0];
         assert_eq!((&found["channel"], &found["externalOrderId"], &found["orderId"]), (&json!(CHANNEL), &json!("30"), &json!(null)));
-        let path = format!("/v1/deliveries/{}/resolve", found["deliveryId"].as_str().expect("it has a name"));
+        let path = format!("/v1/issues/{}/resolve", found["deliveryId"].as_str().expect("it has a name"));
         desk.post(&path, "again", &json!({"outcome": "again"})).await.expect(200);
         work(&world, &inbox(&world, &[])).await;
         assert_eq!((orders(&world), codes(&world)), (vec![json!(["30", "accepted", "0"])], Vec::new()));
@@ -51,10 +51,10 @@ on_either_database! {
         order["status"] = json!("gift-wrapped");
         shop.send_order(&order).await;
         work(&world, &inbox).await;
-        assert!(text(&world).contains("custom status 'gift-wrapped'"), "{:?}", codes(&world));
+        assert!(text(&world).contains("its status 'gift-wrapped'"), "{:?}", codes(&world));
         let desk = world.caller(TENANT, "anna", DESK);
-        let page = desk.get("/v1/stuck").await.expect(200).json();
-        let path = format!("/v1/deliveries/{}/resolve", page["deliveries"][0]["deliveryId"].as_str().expect("it has a name"));
+        let page = desk.get("/v1/issues").await.expect(200).json();
+        let path = format!("/v1/issues/{}/resolve", page["deliveries"][0]["deliveryId"].as_str().expect("it has a name"));
         desk.post(&path, "take", &json!({"outcome": "take"})).await.expect(200);
         work(&world, &inbox).await;
         shop.send_order(&order).await;
@@ -71,11 +71,11 @@ on_either_database! {
         shop.send("05c").await;
         work(&world, &inbox).await;
         let desk = world.caller(TENANT, "anna", DESK);
-        let page = desk.get("/v1/stuck").await.expect(200).json();
+        let page = desk.get("/v1/issues").await.expect(200).json();
         let name = page["deliveries"][0]["deliveryId"].as_str().expect("it has a name").to_owned();
         assert_eq!(page["deliveries"][0]["orderId"], world.rows("SELECT order_id FROM orders")[0]["order_id"]);
         let decision = json!({"outcome": "done", "reason": "credit note 118"});
-        desk.post(&format!("/v1/deliveries/{name}/resolve"), "done", &decision).await.expect(200);
+        desk.post(&format!("/v1/issues/{name}/resolve"), "done", &decision).await.expect(200);
         let written = world.rows("SELECT target_operation_id, client_id, decision, reason FROM interventions");
         let expected = json!({"target_operation_id": name, "client_id": "anna", "decision": "done", "reason": "credit note 118"});
         assert_eq!(written, [expected]);
@@ -123,7 +123,7 @@ on_either_database! {
         }
         let (mut found, mut query) = (Vec::new(), "limit=2".to_owned());
         loop {
-            let page = shop.get(&format!("/v1/stuck?{query}")).await.expect(200).json();
+            let page = shop.get(&format!("/v1/issues?{query}")).await.expect(200).json();
             let names = |list: &str, id: &str| -> Vec<String> {
                 let entries = page[list].as_array().expect("a page has both lists").iter();
                 entries.map(|entry| entry[id].as_str().expect("an id is text").to_owned()).collect()

@@ -319,7 +319,7 @@ on_either_database! {
         work(&world, &inbox).await;
         assert_eq!((world.count("payments"), codes(&world).len()), (0, 2));
         let issue_id = world.rows("SELECT issue_id FROM issues WHERE code = 'refund_awaiting_details'")[0]["issue_id"].take();
-        let path = format!("/v1/deliveries/{}/resolve", issue_id.as_str().expect("an id"));
+        let path = format!("/v1/issues/{}/resolve", issue_id.as_str().expect("an id"));
         let desk = relay::shop_with(&world, &FakeErp::start(), "hold");
         desk.post(&path, "d", &json!({"outcome": "done", "reason": "written"})).await.expect(200);
         work(&world, &inbox).await;

@@ -139,6 +139,30 @@ on_either_database! {
         assert_eq!(orders(&world), [json!(["1001", "accepted", "12.5"])]);
     }
 
+    async fn other_orders_tell_a_lost_refund_from_a_deleted_one_before_the_next_poll(world: World) {
+        let api = Scripted::<Api>::start();
+        let shop = connect(&world, &api);
+        let refunded = [1001, 1002, 1003].map(|id| with_refund(version(id, 8, "processing", true), id + 1000));
+        announce(&world, &shop, &api, &refunded).await;
+        announce(&world, &shop, &api, &[version(1004, 8, "processing", true)]).await;
+
+        // Each time, the order 1004 changes without a webhook, and another order loses its refund.
+        for (id, other_order, losses) in [
+            (1001, Some(version(1004, 8, "trash", true)), 0),
+            (1002, Some(version(1004, 7, "processing", true)), 1),
+            (1003, None, 2),
+        ] {
+            api.with(|api| {
+                api.orders.retain(|order| order["id"] != 1004);
+                api.orders.extend(other_order);
+            });
+            announce(&world, &shop, &api, &[version(id, 9, "processing", true)]).await;
+
+            assert_eq!(world.count("issues WHERE code = 'lost_in_shop'"), losses, "{id}");
+            assert_eq!(standing_refunds(&world).len(), 2, "only the refund of the order 1001 is withdrawn");
+        }
+    }
+
     async fn a_late_webhook_shows_that_a_vanished_order_was_deleted(world: World) {
         let api = Scripted::<Api>::start();
         let shop = connect(&world, &api);

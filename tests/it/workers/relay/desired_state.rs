@@ -148,9 +148,9 @@ impl<'a> Trade<'a> {
 
     /// Closes the order's issues, as an operator does with *Done*.
     async fn close_issues(&self) {
-        let list = self.shop.get("/v1/stuck").await.expect(200).json();
+        let list = self.shop.get("/v1/issues").await.expect(200).json();
         let path = format!(
-            "/v1/deliveries/{}/resolve",
+            "/v1/issues/{}/resolve",
             text(&list["deliveries"][0]["deliveryId"])
         );
         let decision = json!({"outcome": "done", "reason": "a test"});
@@ -399,7 +399,7 @@ on_either_database! {
         trade.deliver().await;
         trade.ask("hold").await.expect(200);
 
-        let list = trade.shop.get("/v1/stuck").await.expect(200).json();
+        let list = trade.shop.get("/v1/issues").await.expect(200).json();
         let entries = list["stuck"].as_array().expect("a list");
         let rejected = entries.iter().find(|entry| entry["reason"] == "refused").expect("it is listed");
         let retry = format!("/v1/operations/{}/retry", text(&rejected["operationId"]));
@@ -418,6 +418,12 @@ on_either_database! {
         let edit = trade.put(&with_note).await.expect(200);
         trade.deliver().await;
         assert_eq!(trade.result_of(&edit).await, "RefusedByErp");
+        assert_eq!(trade.issues(), ["change_rejected"]);
+
+        // The receiver accepts these without the edit that they carry again.
+        trade.ask("hold").await.expect(200);
+        trade.ask("release").await.expect(200);
+        trade.deliver().await;
         assert_eq!(trade.issues(), ["change_rejected"]);
 
         trade.put(&mugs(2)).await.expect(200);
@@ -467,7 +473,7 @@ on_either_database! {
         let payment = trade.pay(20).await;
         trade.deliver().await;
 
-        let page = page_at(&world, "/desk/stuck").await;
+        let page = page_at(&world, "/desk/issues").await;
         assert!(page.contains("the payment pi_20 of 20.00 EUR"), "{page}");
 
         trade.ask("hold").await.expect(200);

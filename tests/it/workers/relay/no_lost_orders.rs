@@ -259,7 +259,7 @@ impl Scenario<'_> {
     async fn stuck(&self) -> Vec<Value> {
         let page = self
             .shop
-            .get("/v1/stuck?limit=100")
+            .get("/v1/issues?limit=100")
             .await
             .expect(200)
             .json();

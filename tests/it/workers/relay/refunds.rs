@@ -102,7 +102,7 @@ on_either_database! {
         give_back(&world, &shop, "r2", &order_id).await;
         relay.drain(&world).await;
         assert_eq!((erp.payments().len(), erp.refunds().len()), (1, 1), "it holds up nothing");
-        let waiting = shop.get("/v1/stuck").await.expect(200).json();
+        let waiting = shop.get("/v1/issues").await.expect(200).json();
         for entry in waiting["stuck"].as_array().expect("it is a list") {
             let id = entry["operationId"].as_str().expect("each has one");
             shop.post(&format!("/v1/operations/{id}/retry"), id, &json!({})).await.expect(200);

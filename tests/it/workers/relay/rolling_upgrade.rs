@@ -38,7 +38,7 @@ on_either_database! {
         for state in ["waiting", "parked"] {
             world.database().execute(&format!("UPDATE outbox SET state = '{state}' WHERE message_id IN ('to the ERP', 'elsewhere')"));
             world.database().execute("UPDATE operations SET status = 'unresolved' WHERE command = 'orders.create'");
-            for path in ["/v1/connections", "/v1/operations", "/v1/stuck", &format!("/v1/operations/{first_operation}"), &format!("/v1/orders/{first}/history")] {
+            for path in ["/v1/connections", "/v1/operations", "/v1/issues", &format!("/v1/operations/{first_operation}"), &format!("/v1/orders/{first}/history")] {
                 shop.get(path).await.expect(200);
             }
         }

@@ -282,7 +282,7 @@ on_either_database! {
         cancelled(&world, &sold.order_id, b"SO-1/cancelled").await;
         sold.relay.drain(&world).await;
         assert_eq!(operation(&sold.erp, &told).await["shop"]["attempts"][0]["detail"], "the shop returned 503 'no ?consumer_secret=… here'");
-        let stuck = sold.erp.get("/v1/stuck").await.expect(200).json()["stuck"].take();
+        let stuck = sold.erp.get("/v1/issues").await.expect(200).json()["stuck"].take();
         assert_eq!((&stuck[0]["kind"], sold.status().as_str()), (&json!("order.cancelled_at_erp"), "processing"));
     }
 
@@ -404,9 +404,9 @@ on_either_database! {
         let first = text(&sold.ship("OUT/1", json!({"items": [{"lineId": "108", "qty": 1}]})).await, "operationId");
         let second = text(&sold.ship("OUT/2", json!({})).await, "operationId");
         sold.relay.drain(&world).await;
-        let stuck = sold.erp.get("/v1/stuck").await.expect(200).json()["stuck"].take();
+        let stuck = sold.erp.get("/v1/issues").await.expect(200).json()["stuck"].take();
         assert_eq!(json!([stuck[0]["kind"], stuck[0]["detail"], stuck[1]]), json!(["order.shipped", "the shop returned 404 'Invalid order ID.'", null]));
-        let page = page_at(&world, "/desk/stuck").await;
+        let page = page_at(&world, "/desk/issues").await;
         assert!(page.contains("The shop could not be notified of the shipment") && page.contains("A retry is safe"), "{page}");
         sold.erp.post(&format!("/v1/operations/{first}/resolve"), "by-hand", &json!({"outcome": "delivered"})).await.expect(200);
         sold.relay.drain(&world).await;

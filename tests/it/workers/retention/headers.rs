@@ -35,7 +35,7 @@ on_both_databases! {
     async fn a_promised_ttl_survives_a_setting_change(world: World) {
         let shop = shop_without_erp(&world);
         let first = shop.post("/v1/orders", "key-1", &order(Some("1"))).await.expect(201);
-        world.restart(&[("ORDERS_REPLAY_WINDOW", "1h")]).await;
+        world.restart(&[("ORDERS_RESPONSE_TTL", "1h")]).await;
         age(world.database(), 2 * 3600);
         assert_eq!(sweep(world.database(), 500), []);
         let shop = shop_without_erp(&world);

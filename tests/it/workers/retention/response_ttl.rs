@@ -120,7 +120,7 @@ on_both_databases! {
     }
 
     async fn retention_equal_to_the_ttl_leaves_no_expired_key(world: World) {
-        let settings = [("ORDERS_REPLAY_WINDOW", "1d"), ("ORDERS_KEY_MEMORY", "1d")];
+        let settings = [("ORDERS_RESPONSE_TTL", "1d"), ("ORDERS_KEY_RETENTION", "1d")];
         for cleaned in [false, true] {
             world.restart(&settings).await;
             let shop = shop_without_erp(&world);

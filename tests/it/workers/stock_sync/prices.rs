@@ -33,11 +33,11 @@ on_both_databases! {
         fixture.prices_cli(&["enable"]);
         assert_eq!((fixture.round().await, fixture.price(1), fixture.price(2)), (None, json!("10"), json!("11.00")));
 
-        let page = operator.page("/desk/stuck").await;
+        let page = operator.page("/desk/issues").await;
         assert!(page.contains("100.00 (a large change)"), "{page}");
         assert_eq!([values(&page, "outcome"), values(&page, "answer")], [["answer"], ["approve"]]);
         let approve = [("outcome", "answer"), ("answer", "approve")];
-        let path = format!("/desk/deliveries/{}/resolve", values(&page, "issue")[0]);
+        let path = format!("/desk/issues/{}/resolve", values(&page, "issue")[0]);
         operator.post(&path, &[("outcome", "done"), ("reason", "seen")]).await;
         assert_eq!((fixture.round().await, fixture.price(1), fixture.issues()), (None, json!("10"), vec![json!("prices_waiting")]));
 
@@ -48,8 +48,8 @@ on_both_databases! {
         operator.post(&path, &approve).await;
         assert_eq!((fixture.round().await, fixture.price(1)), (None, json!("10")));
 
-        let page = operator.page("/desk/stuck").await;
-        let path = format!("/desk/deliveries/{}/resolve", values(&page, "issue")[0]);
+        let page = operator.page("/desk/issues").await;
+        let path = format!("/desk/issues/{}/resolve", values(&page, "issue")[0]);
         operator.post(&path, &approve).await.expect(303);
         assert_eq!((fixture.round().await, fixture.price(1)), (None, json!("1000.00")));
         assert_eq!(world.count("interventions WHERE decision = 'answer'"), 2);

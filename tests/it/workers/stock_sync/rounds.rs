@@ -131,7 +131,7 @@ on_either_database! {
         fixture.store.script(PROBE, &[Action::Cut]);
         fixture.round().await;
         let operator = world.caller(TENANT, "operator", &["operations:read", "orders:read"]);
-        let listed = operator.get("/v1/stuck").await.expect(200).text();
+        let listed = operator.get("/v1/issues").await.expect(200).text();
         assert!(listed.contains("ABC (the write failed") && !listed.contains("plugin"), "{listed}");
         assert_eq!((fixture.round().await, fixture.quantity(1), fixture.issues()), (None, 10, vec![]));
     }
@@ -237,7 +237,7 @@ on_either_database! {
         assert_eq!((fixture.round().await, [1, 2, 3].map(|id| fixture.quantity(id))), (None, [5, 1, 1]));
         assert_eq!(fixture.issues(), ["stock_rejected", "stock_unknown"]);
         let operator = world.caller(TENANT, "operator", &["operations:read", "orders:read"]);
-        let listed = operator.get("/v1/stuck").await.expect(200).text();
+        let listed = operator.get("/v1/issues").await.expect(200).text();
         assert!(listed.contains("LOCKED (Invalid ID.)") && listed.contains("MISSING (only in the shop)"), "{listed}");
 
         fixture.store.with(|store| store.locked = None);

@@ -1,0 +1,58 @@
+//! The steps of an advice that the service can take itself.
+//!
+//! An issue says to record a chargeback. The order's page has a form for that, so the desk shows a
+//! button that leads to this form next to the issue.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Issue, IssueCode};
+
+/// A form on an order's page. The names are stored with open issues, so they can never change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OrderForm {
+    /// Records a payment that follows the first one.
+    FurtherPayment,
+    /// Records money that went back to the customer outside the shop.
+    ReturnedMoney,
+    /// Records the reversal of a payment, such as a chargeback.
+    Reversal,
+    /// Cancels the order.
+    Cancellation,
+}
+
+impl Issue {
+    /// Sets [`Params::forms`](super::Params::forms).
+    #[must_use]
+    pub fn forms(mut self, forms: &[OrderForm]) -> Issue {
+        self.params.forms = forms.to_vec();
+        self
+    }
+
+    /// The forms that this issue's advice names, or else those of every issue with its code.
+    #[must_use]
+    pub fn offered_forms(&self) -> &[OrderForm] {
+        use IssueCode as C;
+        use OrderForm::{Cancellation, FurtherPayment, ReturnedMoney, Reversal};
+
+        if !self.params.forms.is_empty() {
+            return &self.params.forms;
+        }
+
+        // A failed or stopped order has an amount only if it is paid, and so may be disputed.
+        let is_paid = self.params.amount.is_some();
+
+        match self.code {
+            C::PaymentDue => &[FurtherPayment],
+            C::PaymentReversed => &[FurtherPayment, Cancellation],
+            C::PaidNotRefunded => &[ReturnedMoney],
+            C::PaymentInDoubt => &[Reversal],
+            C::PaymentFailed if is_paid => &[Reversal],
+            C::GoodsStopped if is_paid => &[Reversal, Cancellation],
+            C::GoodsStopped | C::OrderDeleted | C::RefundedExceptGiftCard | C::CancelledInErp => {
+                &[Cancellation]
+            }
+            _ => &[],
+        }
+    }
+}
