@@ -103,7 +103,7 @@ impl Gateways {
     #[must_use]
     pub fn new(secrets: Secrets, timeout: Duration, allow_private: bool) -> Gateways {
         let access = Access {
-            client: http::Client::new(timeout, allow_private),
+            client: http::Client::new(timeout, allow_private).redacting(&secrets),
             secrets,
         };
         let private_access = Access {

@@ -385,6 +385,7 @@ pub async fn list_orders(reader: Reader) -> Result<HttpResponse, ApiError> {
             .transpose()?;
         let text = |name| query.text(name).map(str::to_owned);
         let filter = Filter {
+            debtor: None,
             ids,
             status: query.text("status").and_then(Status::from_text),
             payment: query

@@ -35,6 +35,8 @@ pub struct Filter {
     pub status: Option<Status>,
     /// How far the order is paid.
     pub payment: Option<PaymentStatus>,
+    /// Who owes money for the order.
+    pub debtor: Option<debts::Debtor>,
     /// How much of it has shipped.
     pub fulfilment: Option<Fulfilment>,
     /// How it compares with the ERP.
@@ -110,6 +112,7 @@ pub fn page(
     let has_ids = filter.ids.is_some() || of_shop.is_some() || exceptions.is_some();
     let lacks_index = filter.status.is_some()
         || filter.payment.is_some()
+        || filter.debtor.is_some()
         || filter.fulfilment.is_some()
         || verdict.is_some();
     let end = if lacks_index && !has_ids {
@@ -149,6 +152,9 @@ pub fn page(
         }
         if let Some(payment) = filter.payment {
             rows = rows.filter(orders::payment_status.eq(payment.as_str()));
+        }
+        if let Some(debtor) = filter.debtor {
+            rows = rows.filter(sql::<Bool>(debtor.predicate()));
         }
         if let Some(fulfilment) = filter.fulfilment {
             rows = rows.filter(orders::fulfilment.eq(fulfilment.as_str()));
@@ -216,6 +222,10 @@ fn exceptional_ids(
                 .map(|position| position.id.into())
                 .collect(),
         ));
+    }
+    if let Some(debtor) = filter.debtor {
+        let found = debts::orders_owed_by(db, tenant_id, debtor, SELECTIVE_LIMIT)?;
+        return Ok(if_selective(found));
     }
     if let Some(status @ (PaymentStatus::RefundDue | PaymentStatus::PaymentDue)) = filter.payment {
         return Ok(if_selective(debts::orders_with(

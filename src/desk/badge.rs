@@ -6,6 +6,8 @@ use askama::filters::HtmlSafe;
 use model::ledger::{Ledger, OrderState, PaymentStatus, Stop};
 
 use crate::issues::health::HealthState;
+use crate::outbox::State;
+use crate::store::connection::outcome::Outcome;
 use crate::store::order::{Fulfilment, Status};
 use crate::store::order_check::Verdict;
 
@@ -49,29 +51,94 @@ pub fn of_status(status: Status) -> Badge {
     }
 }
 
-/// The three badges of an order.
+/// What the open issues of an order are about.
+#[derive(Clone, Copy, Debug)]
+pub enum Attention {
+    /// The customer has taken a payment back, or may be about to.
+    Dispute,
+    OtherIssue,
+}
+
+/// How an order is doing. An ordinary order shows one badge, so that the exceptions stand out.
 #[derive(Clone, Copy, Debug)]
 pub struct Badges {
+    /// An open issue, or else how far the order has come.
     pub status: Badge,
+    /// Shown as plain text, unless [`Badges::is_payment_exceptional`].
     pub payment: Badge,
+    /// Shown as plain text.
     pub shipping: Badge,
 }
 
 impl Badges {
     /// The badges of a ledger, which need not have its goods.
-    pub fn of(ledger: &Ledger) -> Badges {
-        let is_waiting = ledger.fulfilment() != Fulfilment::Shipped
-            && ledger.stop().is_some_and(|stop| stop != Stop::Refunded);
-        let status = match ledger.state() {
-            OrderState::Abandoned => Badge(Tone::Neutral, "Closed"),
-            state if state.is_in_erp() && is_waiting => Badge(Tone::Warning, "On hold"),
-            state => of_status(state.into()),
+    pub fn of(ledger: &Ledger, attention: Option<Attention>) -> Badges {
+        let status = match attention {
+            Some(Attention::Dispute) => Badge(Tone::Bad, "Disputed"),
+            Some(Attention::OtherIssue) => Badge(Tone::Bad, "Needs attention"),
+            None => of_progress(ledger),
         };
+
         Badges {
             status,
             payment: of_payment(ledger.payment_status()),
             shipping: of_fulfilment(ledger.fulfilment()),
         }
+    }
+
+    /// Whether somebody has to pay or to refund the rest.
+    pub fn is_payment_exceptional(&self) -> bool {
+        self.payment.0 == Tone::Warning
+    }
+
+    /// Whether the order's row is marked in a list.
+    pub fn is_flagged(&self) -> bool {
+        self.status.0 == Tone::Bad
+    }
+}
+
+/// How far an order has come: to the ERP, and from there to the customer.
+fn of_progress(ledger: &Ledger) -> Badge {
+    let state = ledger.state();
+    if state == OrderState::Abandoned {
+        return Badge(Tone::Neutral, "Closed");
+    }
+    if !state.is_in_erp() {
+        return of_status(state.into());
+    }
+
+    let is_stopped = ledger.stop().is_some_and(|stop| stop != Stop::Refunded);
+    match ledger.fulfilment() {
+        Fulfilment::Open | Fulfilment::Partly if is_stopped => Badge(Tone::Warning, "On hold"),
+        Fulfilment::Open => of_status(state.into()),
+        shipped => of_fulfilment(shipped),
+    }
+}
+
+/// What has become of an outbox message.
+pub fn of_message(state: State) -> Badge {
+    match state {
+        State::Waiting | State::Leased => Badge(Tone::Info, "Being sent"),
+        State::Delivered => Badge(Tone::Good, "Delivered"),
+        State::DeadLetter => Badge(Tone::Bad, "Needs attention"),
+        State::Rejected => Badge(Tone::Bad, "Rejected"),
+        State::Abandoned => Badge(Tone::Neutral, "Abandoned"),
+        State::Withdrawn => Badge(Tone::Neutral, "Withdrawn"),
+    }
+}
+
+/// How an attempt has ended. One that is still running has no outcome.
+pub fn of_attempt(outcome: Option<Outcome>) -> Badge {
+    match outcome {
+        None => Badge(Tone::Info, "Being sent"),
+        Some(Outcome::Delivered) => Badge(Tone::Good, "Delivered"),
+        Some(Outcome::AlreadyThere) => Badge(Tone::Good, "Already there"),
+        Some(Outcome::Rejected) => Badge(Tone::Bad, "Rejected"),
+        Some(Outcome::Conflict) => Badge(Tone::Bad, "Conflict"),
+        Some(Outcome::NotDelivered) => Badge(Tone::Warning, "Not delivered"),
+        Some(Outcome::Unavailable) => Badge(Tone::Warning, "Unavailable"),
+        Some(Outcome::Misconfigured) => Badge(Tone::Bad, "Wrong setting"),
+        Some(Outcome::Unknown) => Badge(Tone::Warning, "Outcome unknown"),
     }
 }
 

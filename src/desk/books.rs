@@ -47,8 +47,6 @@ impl BooksSummary {
         } = self.counts;
         if differs > 0 {
             Badge(Tone::Bad, "No")
-        } else if self.checking == Checking::Unsupported {
-            Badge(Tone::Neutral, "Not checked")
         } else if self.checking != Checking::Running || agrees + accepted == 0 {
             Badge(Tone::Neutral, "Unknown")
         } else if not_checked > 0 {

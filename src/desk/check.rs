@@ -75,6 +75,39 @@ impl CheckView {
         })
     }
 
+    /// The invoices, credit notes and payouts that the ERP had at the last check, as entries of the
+    /// history. A check does not store their dates.
+    pub fn bookings(&self) -> Vec<String> {
+        let (Some(comparison), Some(currency)) = (&self.check.comparison, self.currency) else {
+            return Vec::new();
+        };
+        let mut bookings = Vec::new();
+
+        for document in comparison.books.iter().flat_map(|books| &books.documents) {
+            let kind = match document.kind {
+                DocumentKind::Invoice => "Invoice",
+                DocumentKind::CreditNote => "Credit note",
+            };
+            let name = match &document.number {
+                Some(number) => format!("{kind} {number}"),
+                None => kind.to_owned(),
+            };
+            let verb = if document.posted { "issued" } else { "drafted" };
+            let total = currency.format_amount(document.total);
+            bookings.push(format!("{name} {verb}: {total}"));
+        }
+
+        for payment in &comparison.payments {
+            // A payout that is due and not booked yet has the amount zero in the ERP.
+            if payment.name.starts_with(PAYOUT) && !payment.erp.is_zero() {
+                let amount = currency.format_amount(payment.erp);
+                bookings.push(format!("{} paid out: {amount}", label_of_money(&payment.name)));
+            }
+        }
+
+        bookings
+    }
+
     fn checked_at(&self) -> Option<DisplayTime> {
         self.check.checked_at.map(DisplayTime)
     }

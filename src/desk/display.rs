@@ -1,4 +1,4 @@
-//! Display text for times, durations, addresses, message kinds, outcomes, commands and decisions.
+//! Display text for times, durations, addresses, message kinds, commands and decisions.
 
 use std::fmt;
 
@@ -9,7 +9,6 @@ use model::order::Address;
 use crate::connectors::MessageType;
 use crate::db;
 use crate::outbox::Kind;
-use crate::store::connection::outcome::Outcome;
 
 /// A timestamp that displays as a `<time>` element in UTC, which `desk.js` converts to local time.
 /// It contains no user input.
@@ -44,24 +43,26 @@ pub fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// An error message as a sentence, with a capital letter and a full stop.
+/// The text with a capital first letter.
 #[must_use]
-pub fn sentence(message: &str) -> String {
-    let mut characters = message.trim_end().chars();
+pub fn capitalized(text: &str) -> String {
+    let mut characters = text.chars();
     let first: String = characters
         .next()
         .into_iter()
         .flat_map(char::to_uppercase)
         .collect();
-    let rest = characters.as_str();
-    format!(
-        "{first}{rest}{}",
-        if rest.ends_with(['.', '?', '!']) {
-            ""
-        } else {
-            "."
-        }
-    )
+    format!("{first}{}", characters.as_str())
+}
+
+/// An error message as a sentence, with a capital letter and a full stop.
+#[must_use]
+pub fn sentence(message: &str) -> String {
+    let mut sentence = capitalized(message.trim_end());
+    if !sentence.ends_with(['.', '?', '!']) {
+        sentence.push('.');
+    }
+    sentence
 }
 
 /// The lines of a postal address.
@@ -126,19 +127,13 @@ pub fn subject(kind: Kind) -> &'static str {
     }
 }
 
-/// An attempt's outcome, as a verb phrase to follow [`subject`].
+/// Who gets a message, as a noun phrase.
 #[must_use]
-pub fn outcome(outcome: Option<Outcome>) -> &'static str {
-    match outcome {
-        None => "is being sent",
-        Some(Outcome::Delivered) => "arrived",
-        Some(Outcome::AlreadyThere) => "was already there",
-        Some(Outcome::Rejected) => "was rejected",
-        Some(Outcome::Conflict) => "caused a conflict",
-        Some(Outcome::NotDelivered) => "did not arrive",
-        Some(Outcome::Unavailable) => "was deferred",
-        Some(Outcome::Misconfigured) => "could not be sent",
-        Some(Outcome::Unknown) => "may have arrived",
+pub fn receiver(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Erp(_) => "the ERP",
+        Kind::Mail => "the mail server",
+        Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp | Kind::RejectedByErp => "the shop",
     }
 }
 
@@ -146,9 +141,9 @@ pub fn outcome(outcome: Option<Outcome>) -> &'static str {
 #[must_use]
 pub fn command(name: &str) -> &str {
     match name {
-        "orders.create" => "Order submitted",
-        "orders.put" => "Order submitted or corrected",
-        "orders.cancel" => "Cancellation requested",
+        "orders.create" => "Order received",
+        "orders.put" => "Order received or corrected",
+        "orders.cancel" | "cancellations.create" => "Cancellation requested",
         "orders.cancelled" => "Cancelled in the ERP",
         "orders.reopen" => "Reopened",
         "orders.amend" => "Order changed",
@@ -157,16 +152,14 @@ pub fn command(name: &str) -> &str {
         "orders.release" => "Resumed in the shop",
         "orders.repeat" => "Queued for the ERP again",
         "orders.record_money" => "Payment or refund entered at the desk",
-        "orders.settle" => "Invoices and payouts checked",
-        "orders.announce_rejection" => "Rejection queued for the shop",
         "orders.fulfil" => "Nothing left to ship",
         "refunds.withdraw" => "Refund withdrawn",
         "payments.create" => "Payment reported",
         "payments.reverse" => "Reversal reported",
-        "refunds.return" | "refunds.record_return" => "Told how a refund's money went back",
+        "refunds.return" | "refunds.record_return" => "Return of a refund's money recorded",
         "refunds.create" => "Refund reported",
         "shipments.create" => "Shipment reported",
-        "shipments.put" => "Shipment tracking updated",
+        "shipments.put" | "shipments.track" => "Shipment tracking updated",
         "messages.send" => "Mail requested",
         "reservations.create" => "Stock reserved",
         "reservations.release" => "Stock released",

@@ -24,6 +24,7 @@ mod issues;
 mod layout;
 mod links;
 mod mapping;
+mod message;
 mod money_form;
 mod old_paths;
 mod order;
@@ -87,6 +88,7 @@ pub fn configure(service: &mut web::ServiceConfig) {
                 "/issues/{issueId}/resolve",
                 request::form(actions::resolve_shop_issue),
             )
+            .route("/messages/{messageId}", request::page(message::show))
             .route("/mappings", request::page(mapping::list))
             .route("/mappings", request::form(mapping::save))
             .route("/mappings/edit", request::page(mapping::edit))

@@ -128,17 +128,11 @@ pub struct ReversalForm {
     pub max: String,
     /// The currency's smallest amount.
     pub step: Decimal,
-    /// Whether an issue offers the reversal. Otherwise the form is collapsed.
-    pub is_offered: bool,
 }
 
 impl ReversalForm {
     /// One form for each payment that is not fully reversed.
-    pub fn all(
-        ledger: &Ledger,
-        payments: Vec<ReversedPayment>,
-        is_offered: bool,
-    ) -> Vec<ReversalForm> {
+    pub fn all(ledger: &Ledger, payments: Vec<ReversedPayment>) -> Vec<ReversalForm> {
         let digits = ledger.order().minor_digits();
 
         let mut forms = Vec::new();
@@ -148,13 +142,21 @@ impl ReversalForm {
                 continue;
             }
 
-            let name = payment.reference.or_else(|| payment.id.clone());
+            let payment_name = match (payment.reference, &payment.id) {
+                (Some(reference), _) => reference,
+                (None, Some(_)) => format!(
+                    "of {:.decimals$} {}",
+                    payment.amount,
+                    ledger.order().currency,
+                    decimals = digits as usize
+                ),
+                (None, None) => "that was booked by hand".to_owned(),
+            };
             forms.push(ReversalForm {
                 payment_id: payment.id.unwrap_or_default(),
-                payment_name: name.unwrap_or_else(|| "that was booked by hand".to_owned()),
+                payment_name,
                 max: format!("{reversible:.0$}", digits as usize),
                 step: Decimal::new(1, digits),
-                is_offered,
             });
         }
         forms

@@ -29,7 +29,7 @@ use crate::problem::Problem;
 use crate::store::connection::{self, Connection, Destination};
 use crate::store::order::{self, Fulfilment, OrderRow, Status};
 use crate::store::shipment::Shipment;
-use crate::store::shop::OrderKey;
+use crate::store::shop::{self, OrderKey, snapshots};
 
 /// Each issue has three forms, so only the newest are shown. The others appear as these are resolved.
 const MAX_ISSUES: usize = 50;
@@ -42,6 +42,8 @@ struct Page {
     badges: Badges,
     links: Links,
     headline: Headline,
+    /// The shop's own name of the order's status.
+    shop_status: Option<String>,
     delay: Option<Delay>,
     /// Why goods that are still to ship may not leave.
     stop: Option<&'static str>,
@@ -202,7 +204,16 @@ fn read(
     let erp = connection::find(db, tenant_id, Destination::Erp)?;
     let payment_methods = money_form::payment_methods(&ledger, &events, erp.as_ref());
     let payments = ledger::payments(db, tenant_id, order_id, &ledger)?;
-    let is_reversal_offered = from_shop.as_ref().is_some_and(shop_view::offers_reversal);
+    let attention = queries::needing_attention(db, tenant_id, std::slice::from_ref(&entry))?;
+
+    let mut operation_ids: Vec<&str> = events
+        .iter()
+        .map(|event| event.operation_id.as_str())
+        .collect();
+    operation_ids.sort_unstable();
+    operation_ids.dedup();
+    let messages = queries::messages(db, tenant_id, &operation_ids)?;
+
     Ok(Some(Page {
         links: Sites::read(db, tenant_id)?.links(&entry, may_be_in_erp),
         headline: headline(&entry, &dead_letters, &events),
@@ -210,7 +221,8 @@ fn read(
             .then(|| Delay::of(erp))
             .flatten(),
         shop_issues: shop_view::read(db, tenant_id, from_shop.into_iter().collect())?,
-        badges: Badges::of(&ledger),
+        badges: Badges::of(&ledger, attention.get(order_id).copied()),
+        shop_status: shop_status(db, tenant_id, &row)?,
         check: CheckView::read(db, tenant_id, &row, &ledger)?,
         stop: stop(&ledger),
         may_cancel: may_change && row.fulfilment == Fulfilment::Open,
@@ -230,11 +242,11 @@ fn read(
         },
         payment_methods,
         reversal_forms: if layout.may_decide {
-            ReversalForm::all(&ledger, payments, is_reversal_offered)
+            ReversalForm::all(&ledger, payments)
         } else {
             Vec::new()
         },
-        lines: timeline::lines(events),
+        lines: timeline::lines(&events, &messages),
         layout,
         entry,
         dead_letters,
@@ -242,6 +254,31 @@ fn read(
         row,
         ledger,
     }))
+}
+
+/// The status in the order's last snapshot, such as `on-hold`. `None` if the order came through the
+/// API, or its snapshot is no longer kept.
+fn shop_status(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    row: &OrderRow,
+) -> Result<Option<String>, DbError> {
+    let Some(shop) = shop::find(db, tenant_id, &row.channel)? else {
+        return Ok(None);
+    };
+    let Some(stored) = snapshots::find(db, &OrderKey::of_issues(tenant_id, row))? else {
+        return Ok(None);
+    };
+    if stored.deleted_at.is_some() {
+        return Ok(Some("deleted".to_owned()));
+    }
+
+    let (Some(connector), Some(payload)) = (connectors::shop(&shop.kind), stored.snapshot) else {
+        return Ok(None);
+    };
+    let snapshot = connector.snapshot(&payload, &shop.channel, &shop.settings);
+    let status = snapshot.ok().map(|snapshot| snapshot.status);
+    Ok(status.filter(|status| !status.is_empty()))
 }
 
 /// Removes the issues that only wait for the order, and returns whether there were any.

@@ -1,7 +1,5 @@
 //! `/desk/orders`: the order list, with search, filters and CSV export.
 
-use std::collections::HashSet;
-
 use actix_web::HttpResponse;
 use actix_web::web::Bytes;
 use askama::Template;
@@ -16,10 +14,11 @@ use super::{audit_log, badge, csv};
 use crate::api::http::page::parse_timestamp;
 use crate::api::search::{self, Filter, Keys};
 use crate::db::{self, Cursor, Db, DbError};
-use crate::id::{OrderId, TenantId};
+use crate::id::TenantId;
 use crate::order::verdicts::Window;
 use crate::problem::{Code, Problem};
-use crate::store::order::{Fulfilment, PaymentStatus, Status, debts};
+use crate::store::order::debts::{self, Debtor};
+use crate::store::order::{Fulfilment, PaymentStatus, Status};
 use crate::store::order_check::Verdict;
 
 /// Orders per page.
@@ -36,9 +35,7 @@ const BATCH_SIZE: i64 = 500;
 struct Page {
     layout: Layout,
     orders: Vec<(Entry, badge::Badges)>,
-    /// The ids of the orders that have an open issue.
-    flagged: HashSet<OrderId>,
-    selects: [Select; 4],
+    selects: [Select; 5],
     /// Whether the filter by payment leaves out older orders.
     needs_reindex: bool,
     channel: String,
@@ -58,7 +55,7 @@ struct Select {
     selected: String,
 }
 
-fn selects(context: &DeskContext) -> [Select; 4] {
+fn selects(context: &DeskContext) -> [Select; 5] {
     fn options<T: Copy + ToString>(
         all: &[T],
         badge: fn(T) -> badge::Badge,
@@ -73,6 +70,14 @@ fn selects(context: &DeskContext) -> [Select; 4] {
             "payment",
             "Payment",
             options(PaymentStatus::ALL, badge::of_payment),
+        ),
+        (
+            "owed",
+            "Money owed",
+            vec![
+                ("to_customers".to_owned(), "To customers"),
+                ("by_customers".to_owned(), "By customers"),
+            ],
         ),
         (
             "shipping",
@@ -103,8 +108,8 @@ const LAST: db::Timestamp = match NaiveDate::from_ymd_opt(9999, 12, 31) {
 };
 
 /// The query parameters that filter the list.
-const FILTERS: [&str; 8] = [
-    "q", "status", "payment", "shipping", "verdict", "channel", "from", "to",
+const FILTERS: [&str; 9] = [
+    "q", "status", "payment", "owed", "shipping", "verdict", "channel", "from", "to",
 ];
 
 /// `GET /desk/orders`. A search with a single match redirects to that order.
@@ -113,17 +118,15 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     let read = move |db: &mut Db, tenant_id: &TenantId| {
         let page = criteria.page(db, tenant_id, LIMIT)?;
         let orders = queries::listed(db, tenant_id, &page.ids)?;
-        let flagged = queries::needing_attention(db, tenant_id, &orders)?;
-        let needs_reindex =
-            criteria.filter.payment.is_some() && debts::needs_backfill(db, tenant_id)?;
+        let is_about_money = criteria.filter.payment.is_some() || criteria.filter.debtor.is_some();
+        let needs_reindex = is_about_money && debts::needs_backfill(db, tenant_id)?;
         Ok((
-            flagged,
             queries::with_badges(db, tenant_id, orders)?,
             page.next,
             needs_reindex,
         ))
     };
-    let (layout, (flagged, orders, next, needs_reindex)) = context.read_with_layout(read).await?;
+    let (layout, (orders, next, needs_reindex)) = context.read_with_layout(read).await?;
     if let [(only, _)] = orders.as_slice()
         && !layout.q.is_empty()
         && next.is_none()
@@ -134,7 +137,6 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     let day = |name: &str| context.field(name).chars().take(DAY).collect();
     Ok(html(&Page {
         orders,
-        flagged,
         selects: selects(&context),
         needs_reindex,
         channel: field("channel"),
@@ -190,6 +192,11 @@ impl Criteria {
         let filter = Filter {
             status: Status::from_text(context.field("status")),
             payment: PaymentStatus::from_text(context.field("payment")),
+            debtor: match context.field("owed") {
+                "to_customers" => Some(Debtor::Shop),
+                "by_customers" => Some(Debtor::Customer),
+                _ => None,
+            },
             fulfilment: Fulfilment::from_text(context.field("shipping")),
             verdict: Verdict::from_text(context.field("verdict")),
             channel: text("channel"),
@@ -239,8 +246,9 @@ pub async fn download(context: DeskContext) -> Result<HttpResponse, Problem> {
         "channel",
         "status",
         "erpReference",
-        "total",
         "createdAt",
+        "currency",
+        "total",
     ];
     csv::download("orders.csv", &columns, begin, Download::next_batch).await
 }
@@ -274,8 +282,8 @@ impl Download {
                 &order.channel,
                 order.status.as_str(),
             ];
-            let rest = [erp_reference.unwrap_or_default(), &order.total, &created_at];
-            csv::row(&mut table, &[&names[..], &rest].concat());
+            let rest = [erp_reference.unwrap_or_default(), &created_at, &order.currency];
+            csv::row_with_numbers(&mut table, &[&names[..], &rest].concat(), &[order.gross]);
         }
         self.left -= i64::try_from(orders.len()).unwrap_or(self.left);
         self.criteria.filter.after = next;

@@ -8,15 +8,18 @@ use diesel::dsl::sql;
 use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Bool, Text, Timestamp};
 use model::order::Order;
+use rust_decimal::Decimal;
 
-use super::badge::Badges;
+use super::badge::{Attention, Badges};
 use super::display::DisplayTime;
 use crate::db::schema::{interventions, issues, operations, orders, outbox};
 use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
+use crate::issues::IssueCode;
 use crate::issues::dead_letters::UNRESOLVED;
 use crate::money::Currency;
 use crate::order::ledger;
+use crate::outbox::{Kind, State};
 use crate::store::audit_log::Decision;
 use crate::store::order::excerpt::excerpt;
 use crate::store::order::{self, Fulfilment, OrderRow, Status, StoredFulfilment};
@@ -42,6 +45,9 @@ pub struct Entry {
     pub erp_reference: Option<String>,
     /// The formatted gross total, or empty if the shop sent none.
     pub total: String,
+    /// The gross total as a number, with at least the decimals of its currency.
+    pub gross: Option<Decimal>,
+    pub currency: String,
     pub created_at: db::Timestamp,
 }
 
@@ -90,6 +96,11 @@ impl Row {
                 .map_or_else(String::new, |(gross, currency)| {
                     currency.format_amount(gross)
                 }),
+            gross: order.gross().map(|mut gross| {
+                gross.rescale(gross.scale().max(order.minor_digits()));
+                gross
+            }),
+            currency: order.currency.clone(),
             order_id: self.order_id,
             channel: self.channel,
             status: self.status,
@@ -156,12 +167,12 @@ pub fn listed(db: &mut Db, tenant_id: &TenantId, ids: &[OrderId]) -> Result<Vec<
     Ok(ids.iter().filter_map(|id| found.remove(id)).collect())
 }
 
-/// The ids of those orders that have an open issue.
+/// Those of the orders that have an open issue, each with what the issue is about.
 pub fn needing_attention(
     db: &mut Db,
     tenant_id: &TenantId,
     orders: &[Entry],
-) -> Result<HashSet<OrderId>, DbError> {
+) -> Result<HashMap<OrderId, Attention>, DbError> {
     let ids: Vec<&OrderId> = orders.iter().map(|order| &order.order_id).collect();
     let unresolved: Vec<Option<OrderId>> = on_db!(&mut *db, conn => Unprepared(operations::table
         .filter(operations::tenant_id.eq(tenant_id))
@@ -180,20 +191,56 @@ pub fn needing_attention(
         )
     };
     let (channels, external_ids): (HashSet<_>, Vec<_>) = orders.iter().map(key).unzip();
-    let of_shops: Vec<(String, Option<String>)> = on_db!(db, conn => Unprepared(issues::table
+    let of_shops: Vec<((String, Option<String>), String)> = on_db!(db, conn => Unprepared(issues::table
         .filter(issues::tenant_id.eq(tenant_id))
         .filter(issues::channel.eq_any(&channels))
         .filter(issues::external_order_id.eq_any(&external_ids))
         .filter(sql::<Bool>("issues.state = 'open'"))
-        .select((issues::channel, issues::external_order_id)))
+        .select(((issues::channel, issues::external_order_id), issues::code)))
         .load(conn))?;
-    let others = orders
-        .iter()
-        .filter(|order| order.is_undecided || of_shops.contains(&key(order)));
-    Ok(others
-        .map(|order| order.order_id.clone())
-        .chain(unresolved.into_iter().flatten())
-        .collect())
+
+    let disputes = [IssueCode::PaymentInDoubt, IssueCode::PaymentReversed].map(IssueCode::as_str);
+    let mut found = HashMap::new();
+    for order in orders {
+        let its_key = key(order);
+        let codes: Vec<&str> = of_shops
+            .iter()
+            .filter(|(about, _)| *about == its_key)
+            .map(|(_, code)| code.as_str())
+            .collect();
+        let has_dead_letter = unresolved.iter().flatten().any(|id| *id == order.order_id);
+
+        if codes.iter().any(|code| disputes.contains(code)) {
+            found.insert(order.order_id.clone(), Attention::Dispute);
+        } else if order.is_undecided || has_dead_letter || !codes.is_empty() {
+            found.insert(order.order_id.clone(), Attention::OtherIssue);
+        }
+    }
+    Ok(found)
+}
+
+/// An outbox message, without its content.
+#[derive(Debug, Queryable)]
+pub struct MessageSummary {
+    pub message_id: String,
+    pub operation_id: String,
+    pub kind: Kind,
+    pub state: State,
+    pub created_at: db::Timestamp,
+}
+
+/// The messages that these operations have queued.
+pub fn messages(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    operation_ids: &[&str],
+) -> Result<Vec<MessageSummary>, DbError> {
+    Ok(on_db!(db, conn => Unprepared(outbox::table
+        .filter(outbox::tenant_id.eq(tenant_id))
+        .filter(outbox::operation_id.eq_any(operation_ids))
+        .filter(outbox::kind.eq_any(Kind::known()))
+        .select((outbox::message_id, outbox::operation_id, outbox::kind, outbox::state, outbox::created_at)))
+        .load(conn))?)
 }
 
 /// Adds its badges to each order of a page. Only the ledger knows what its refunds mean, and what
@@ -203,13 +250,14 @@ pub fn with_badges(
     tenant_id: &TenantId,
     orders: Vec<Entry>,
 ) -> Result<Vec<(Entry, Badges)>, DbError> {
+    let attention = needing_attention(db, tenant_id, &orders)?;
+
     let mut rows = Vec::new();
     for entry in orders {
         if let Some(row) = order::find(db, tenant_id, &entry.order_id)? {
-            rows.push((
-                entry,
-                Badges::of(&ledger::load_without_goods(db, tenant_id, &row)?),
-            ));
+            let ledger = ledger::load_without_goods(db, tenant_id, &row)?;
+            let badges = Badges::of(&ledger, attention.get(&entry.order_id).copied());
+            rows.push((entry, badges));
         }
     }
     Ok(rows)

@@ -367,8 +367,8 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
              check the connection to the shop.",
         ),
         C::RefundDeleted => (
-            "The shop has deleted its refund {value}, and the service cannot take that refund back \
-             in the ERP.",
+            "The shop has deleted its refund {value}, and the service cannot put that right in \
+             the ERP.",
             "Cancel its credit note in the ERP, or reverse it if it is posted. If that refund has \
              an issue of its own here, choose Abandon there. Then choose Done.",
         ),

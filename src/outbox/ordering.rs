@@ -53,6 +53,11 @@ impl OpenMessage {
         is_payment && self.state == State::DeadLetter
     }
 
+    /// Whether this is an amendment that the service still tries to deliver.
+    fn is_waiting_amendment(&self) -> bool {
+        self.is(MessageType::OrderAmended) && self.state != State::DeadLetter
+    }
+
     /// Whether a message about the goods can overtake this one at all.
     fn can_be_overtaken(&self) -> bool {
         self.is(MessageType::PaymentReceived) || self.is_dead_letter_payment()
@@ -151,7 +156,9 @@ fn by_order(open: &[OpenMessage]) -> impl Iterator<Item = &[OpenMessage]> {
 /// The orders that still have a message on its way to the ERP, such as their export or a payment.
 /// Their refunds wait, because an ERP may reject a refund of money that it has not received.
 ///
-/// An order is not busy if its first open message is a payment that waits for an operator.
+/// An order is not busy if its first open message is a payment that waits for an operator. But no
+/// refund overtakes an amendment: a receiver may reject an edit only in that message, and would
+/// ignore the amendment as outdated after the refund.
 fn busy_orders(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -159,11 +166,17 @@ fn busy_orders(
 ) -> Result<Vec<OrderId>, DbError> {
     let open = open_messages(db, tenant_id, Destination::Erp, order_ids)?;
 
-    let first_messages = by_order(&open).filter_map(|messages| messages.first());
-    Ok(first_messages
-        .filter(|first| !first.is_dead_letter_payment())
-        .map(|first| first.order_id.clone())
-        .collect())
+    let mut busy = Vec::new();
+    for messages in by_order(&open) {
+        let first = &messages[0];
+        let has_amendment = messages.iter().any(OpenMessage::is_waiting_amendment);
+
+        if has_amendment || !first.is_dead_letter_payment() {
+            busy.push(first.order_id.clone());
+        }
+    }
+
+    Ok(busy)
 }
 
 /// The orders that are neither rejected nor being cancelled. Refunds of the others wait.

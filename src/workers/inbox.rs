@@ -193,7 +193,8 @@ impl ShopApis {
     #[must_use]
     pub fn new(config: &Config) -> ShopApis {
         ShopApis {
-            client: Client::new(config.erp_timeout, config.erp_allow_private),
+            client: Client::new(config.erp_timeout, config.erp_allow_private)
+                .redacting(&config.secrets),
             secrets: config.secrets.clone(),
             waits_for_rate_limit: false,
         }

@@ -25,7 +25,7 @@ use url::{Position, Url};
 use super::Failure;
 use crate::deadline::await_response;
 use crate::socket::{self, Socket, Stream};
-use crate::{address, traceparent};
+use crate::{Secrets, address, traceparent};
 
 mod response;
 #[cfg(test)]
@@ -133,6 +133,7 @@ pub struct Client {
     timeout: Duration,
     allow_private: bool,
     peer: Peer,
+    secrets: Secrets,
 }
 
 impl Client {
@@ -150,6 +151,16 @@ impl Client {
             timeout,
             allow_private,
             peer: Peer::Erp,
+            secrets: Secrets::default(),
+        }
+    }
+
+    /// The same client, which [removes](Secrets::redact) these secrets from every error response.
+    #[must_use]
+    pub fn redacting(self, secrets: &Secrets) -> Client {
+        Client {
+            secrets: secrets.clone(),
+            ..self
         }
     }
 
@@ -204,7 +215,10 @@ impl Client {
         } else {
             timeout_at(deadline.into(), response).await
         };
-        response.unwrap_or_else(|_| Err(response_timeout(self.peer)))
+
+        let mut response = response.unwrap_or_else(|_| Err(response_timeout(self.peer)))?;
+        response.redact_error(&self.secrets);
+        Ok(response)
     }
 
     async fn connect_and_send(

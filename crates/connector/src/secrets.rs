@@ -3,13 +3,16 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
+
+mod redact;
 
 /// The prefix of the environment variables that hold connection secrets.
 pub const SECRET_PREFIX: &str = "ORDERS_SECRET_";
 
-/// The variables `ORDERS_SECRET_*` at start-up. `Debug` shows only their names.
+/// The variables `ORDERS_SECRET_*` at start-up. `Debug` shows only their names. Cheap to clone.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Secrets(BTreeMap<String, String>);
+pub struct Secrets(Arc<BTreeMap<String, String>>);
 
 impl Secrets {
     /// The value of the variable `name`, if it is set and has the prefix.
@@ -29,12 +32,12 @@ impl Secrets {
 /// Keeps only the variables that have the prefix.
 impl FromIterator<(String, String)> for Secrets {
     fn from_iter<V: IntoIterator<Item = (String, String)>>(variables: V) -> Secrets {
-        Secrets(
+        Secrets(Arc::new(
             variables
                 .into_iter()
                 .filter(|(name, _)| name.starts_with(SECRET_PREFIX))
                 .collect(),
-        )
+        ))
     }
 }
 

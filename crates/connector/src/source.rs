@@ -85,12 +85,16 @@ impl Source {
         }
     }
 
-    /// A noun phrase for operators: `SKU MUG-01`, `fee lines`, `19 % tax (DE)`.
+    /// A noun phrase for operators: `SKU MUG-01`, `variant 22 of SHIRT`, `fee lines`,
+    /// `19 % tax (DE)`.
     #[must_use]
     pub fn label(&self) -> String {
         match self {
             Source::Sku(sku) => format!("SKU {sku}"),
-            Source::Variant(name) => format!("variant {name}"),
+            Source::Variant(name) => match self.as_variant() {
+                Some((Some(sku), id)) => format!("variant {} of {sku}", id_in_shop(id)),
+                _ => format!("variant {}", id_in_shop(name)),
+            },
             Source::Line(kind) => format!("{} lines", kind.as_str().replace('_', " ")),
             Source::Tax(name) => match split_tax(name) {
                 (Some(scope), rate) => format!("{rate} % tax ({scope})"),
@@ -98,6 +102,13 @@ impl Source {
             },
         }
     }
+}
+
+/// The number that a shop shows for a variant: `22` for the id `web#22~2cbf9fb4a4a0`.
+fn id_in_shop(variant_id: &str) -> &str {
+    crate::shop::variation_of(variant_id)
+        .rsplit_once('#')
+        .map_or(variant_id, |(_channel, id)| id)
 }
 
 impl fmt::Display for Source {

@@ -70,6 +70,8 @@ pub struct Smtp {
     encryption: Encryption,
     allow_private: bool,
     login: Option<Credentials>,
+    /// What to remove from the replies of the server.
+    secrets: Secrets,
     from: Mailbox,
 }
 
@@ -137,6 +139,7 @@ impl Smtp {
             encryption,
             allow_private,
             login: login(option("user"), settings.secret_name, secrets)?,
+            secrets: secrets.clone(),
             from: from.ok_or_else(|| {
                 misconfigured(
                     "--from must be an email address, such as 'Shop <orders@shop.example>'",
@@ -335,6 +338,7 @@ impl Smtp {
             return self.transport_failure(error, stage);
         };
         let text = error.source().map(ToString::to_string).unwrap_or_default();
+        let text = self.secrets.redact(&text);
         let text = recipient.map_or_else(
             || text.clone(),
             |recipient| redact::without(&text, recipient),

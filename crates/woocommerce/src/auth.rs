@@ -72,13 +72,7 @@ impl ApiKey {
                 .body(json);
         }
 
-        let mut response = client.send(request.max_response(max_response)).await?;
-
-        // An error page may quote the URL, and its text ends up in logs and operations.
-        if self.is_sent_in_url && !(200..300).contains(&response.status) {
-            response.body = response.body.replace(secret, "…");
-        }
-        Ok(response)
+        client.send(request.max_response(max_response)).await
     }
 
     /// Finds out why the shop at `home` has responded with 401.

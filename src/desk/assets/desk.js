@@ -11,7 +11,7 @@ function localise(root) {
     const today = at.toDateString() === new Date().toDateString();
     const day = today || time.closest(".axis") ? {} : { day: "numeric", month: "short" };
     // Seconds matter in an order's history.
-    const seconds = time.closest(".timeline") ? { second: "2-digit" } : {};
+    const seconds = time.closest(".timeline, .attempts") ? { second: "2-digit" } : {};
     time.textContent = at.toLocaleString([], { ...day, hour: "2-digit", minute: "2-digit", ...seconds, hour12: false });
   }
 }
@@ -113,7 +113,19 @@ function prefillKey(form) {
   }
 }
 
+// The button of an issue links to a form on the order's page, which may be collapsed.
+function openLinkedForm() {
+  const form = document.getElementById(location.hash.slice(1))?.querySelector("form");
+  const fold = form?.closest("details");
+  if (!fold) return;
+  fold.open = true;
+  fold.scrollIntoView();
+}
+
 localise(document);
+window.addEventListener("load", openLinkedForm);
+// Unlike `hashchange`, this event also fires when the same link is followed again.
+window.addEventListener("popstate", openLinkedForm);
 document.addEventListener("keydown", onKey);
 document.addEventListener("change", onSelect);
 document.addEventListener("formdata", sendOffsets);

@@ -167,10 +167,11 @@ impl DeadLetterView {
             return format!("{} Check {} first.", self.safety.text(), self.receiver());
         }
         match &self.dead_letter.unmapped {
+            // The mapping is the correction, whether the ERP has reported a rejection or a conflict.
             Some(source) => format!(
                 "Choose what the ERP uses for {}. {}",
                 source.label(),
-                self.safety.text()
+                RetrySafety::NeedsMapping.text()
             ),
             None => self.safety.text().to_owned(),
         }

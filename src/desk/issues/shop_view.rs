@@ -162,6 +162,11 @@ impl ShopIssuesView {
         self.has(IssueCode::PaymentDue) || self.has(IssueCode::PaymentReversed)
     }
 
+    /// Whether its details are options of a connection, which mean nothing to a clerk.
+    pub fn is_about_setting(&self) -> bool {
+        self.has(IssueCode::SettingMissing)
+    }
+
     fn has(&self, code: IssueCode) -> bool {
         self.open.issues.iter().any(|issue| issue.code == code)
     }
@@ -229,12 +234,6 @@ impl ShopIssuesView {
             .flat_map(|issue| &issue.params.changes);
         changes.map(|change| (label(change), change)).collect()
     }
-}
-
-/// Whether the advice of one of an order's issues names the reversal of a payment.
-pub fn offers_reversal(open: &ShopIssues) -> bool {
-    let mut issues = open.issues.iter();
-    issues.any(|issue| issue.offered_forms().contains(&OrderForm::Reversal))
 }
 
 fn label(OrderChange { field, line, .. }: &OrderChange) -> String {

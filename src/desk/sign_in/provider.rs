@@ -79,7 +79,9 @@ impl Provider {
         let client_secret = config.secrets.get(CLIENT_SECRET).map(str::trim);
 
         // A company's provider often has a private address, and only the settings can name it.
-        let client = http::Client::new(TIMEOUT, true).with_peer(Peer::IdentityProvider);
+        let client = http::Client::new(TIMEOUT, true)
+            .redacting(&config.secrets)
+            .with_peer(Peer::IdentityProvider);
         Some(Provider {
             issuer,
             client_id: config.oidc_client_id.clone(),

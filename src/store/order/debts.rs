@@ -92,6 +92,43 @@ pub fn orders_with(
         .load(conn))?)
 }
 
+/// Who owes the debt of an order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Debtor {
+    /// The shop has to give money back.
+    Shop,
+    /// The customer has yet to pay.
+    Customer,
+}
+
+impl Debtor {
+    /// The SQL condition for the orders of this debtor. It includes that of `orders_with_debt`.
+    #[must_use]
+    pub fn predicate(self) -> &'static str {
+        match self {
+            Debtor::Shop => "orders.debt <> 0 AND orders.debt > 0",
+            Debtor::Customer => "orders.debt <> 0 AND orders.debt < 0",
+        }
+    }
+}
+
+/// Up to `limit` orders for which this debtor owes money.
+pub fn orders_owed_by(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    debtor: Debtor,
+    limit: i64,
+) -> Result<Vec<OrderId>, DbError> {
+    Ok(on_db!(db, conn => orders::table
+        .filter(orders::tenant_id.eq(tenant_id))
+        .filter(sql::<Bool>(debtor.predicate()))
+        // The sort order keeps PostgreSQL on `orders_with_debt`.
+        .order((orders::payment_status, orders::currency))
+        .select(orders::order_id)
+        .limit(limit)
+        .load(conn))?)
+}
+
 /// What is owed in one currency. Neither sum is negative.
 #[derive(Clone, Copy, Debug)]
 pub struct Debts {

@@ -26,12 +26,16 @@ fn every_page_is_accessible() {
         shop.post("/v1/payments", "p", &payment).await.expect(201);
         support::checks::check(&world, order_id, "INV/2027/00001", "9");
         let address = format!("{order}/address");
+        let messages = world.rows("SELECT message_id FROM outbox WHERE state = 'refused'");
+        let message_id = messages[0]["message_id"].as_str().expect("an id");
+        let message = format!("/desk/messages/{message_id}");
         let pages = [
             "/desk",
             "/desk/orders",
             &order,
             &differing,
             &address,
+            &message,
             "/desk/mappings",
             "/desk/mappings/edit?source=sku:TEE-2019",
             "/desk/connections",
@@ -99,7 +103,7 @@ fn a_failed_refresh_shows_a_warning() {
         let shop = shop_with(&world, &erp, "hold");
         browse(world.address(), async |browser: &Browser| {
             browser.sign_in(shop.api_key().expect("it has one")).await;
-            browser.reads("Orders by channel").await;
+            browser.reads("Orders per hour").await;
             let line =
                 async || browser.run("return refresh().then(() => document.getElementById('stale').innerText)").await;
             world.database().execute("ALTER TABLE desk_sessions RENAME TO away");
@@ -109,7 +113,7 @@ fn a_failed_refresh_shows_a_warning() {
             let of_a_proxy = "const own = fetch; fetch = async () => new Response('Back soon'); \
                 return refresh().then(() => { fetch = own; return document.querySelector('main').innerText })";
             let shown = browser.run(of_a_proxy).await.to_string();
-            assert!(shown.contains("could not be refreshed") && shown.contains("Orders by channel"), "{shown}");
+            assert!(shown.contains("could not be refreshed") && shown.contains("Orders per hour"), "{shown}");
             world.database().execute("DELETE FROM desk_sessions");
             assert!(line().await.as_str().is_some_and(|line| line.ends_with("and sign in.")));
         })
@@ -125,7 +129,7 @@ fn keyboard_shortcuts_work() {
         let (order_id, _) = create(&shop, "1").await;
         browse(world.address(), async |browser: &Browser| {
             browser.sign_in(shop.api_key().expect("it has one")).await;
-            browser.reads("Orders by channel").await;
+            browser.reads("Orders per hour").await;
             let press = async |keys: TypingData| {
                 browser.is_complete().await;
                 browser

@@ -136,7 +136,7 @@ fn rejected_orders_can_be_resent_or_closed() {
             relay.drain(&world).await;
             browser.reads("The ERP has it as").await;
             browser.search("2@example.org").await;
-            browser.click("Or resolve it manually").await;
+            browser.click("Close the order…").await;
             browser
                 .fill("Reason for closing", "The customer bought it elsewhere.")
                 .await;

@@ -162,6 +162,33 @@ fn an_unsafe_retry_cannot_be_made_by_accident() {
 }
 
 #[test]
+fn a_link_to_a_form_opens_that_form() {
+    prove(Dialect::Sqlite, |world| async move {
+        let shop = world.caller(TENANT, "shop", &["orders:write", "payments:write"]);
+        let order = buy(&shop, "1001", "ABC", "DE").await;
+        let order_id = order.trim_start_matches("/desk/orders/");
+        let payment =
+            json!({"orderId": order_id, "amount": "10", "currency": "EUR", "method": "card"});
+        shop.post("/v1/payments", "p", &payment).await.expect(201);
+
+        browse(world.address(), async |browser: &Browser| {
+            browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
+
+            // The first link loads the page, and the others stay on it.
+            for (anchor, button) in [
+                ("cancel", "Confirm cancellation"),
+                ("reversal", "Record the reversal"),
+                ("money", "Record the returned money"),
+            ] {
+                browser.go(&format!("{order}#{anchor}")).await;
+                browser.reads(button).await;
+            }
+        })
+        .await;
+    });
+}
+
+#[test]
 fn the_erp_is_paused_and_resumed() {
     prove(Dialect::Sqlite, |world| async move {
         let (odoo, relay) = (FakeOdoo::start(), ManualRelay::new(&world, &[]));

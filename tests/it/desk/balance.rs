@@ -170,11 +170,17 @@ on_both_databases! {
         let page = fixture.page().await;
         assert_shows(&page, &["Payment reversed: 30.00 EUR", "Reversed</dt><dd>-30.00 EUR", "owes money again (30.00 EUR)"]);
 
+        for page in [&page, &fixture.operator.page("/desk/orders").await] {
+            assert!(page.contains(r#"badge bad">Disputed<"#) && !page.contains(r#"badge good">"#), "{page}");
+        }
+
         fixture.record(&page, "won", "received", "30").await.expect(303);
         assert_eq!(fixture.balance().await["mayShip"], true);
         assert_eq!(world.count(r#"outbox WHERE payload LIKE '%"releasesHold":true%'"#), 1);
         assert_eq!(world.count("issues"), 0);
         assert_eq!(decisions(&world), ["record reversal", "record payment"]);
+        let list = fixture.operator.page("/desk/orders").await;
+        assert_eq!(list.matches(r#"class="badge"#).count(), 1, "an ordinary order has one badge: {list}");
 
         // The history keeps the reversal, but erasure removes its reason.
         ManualRelay::new(&world, &[]).drain(&world).await;
@@ -226,7 +232,7 @@ on_both_databases! {
         let refund = json!({"orderId": fixture.order_id, "amount": 9, "currency": "EUR", "returnedVia": "none"});
         fixture.shop.post("/v1/refunds", "refund", &refund).await.expect(201);
         let issues = fixture.operator.page("/desk/issues").await;
-        assert_eq!(values(&issues, "outcome"), ["answer"]);
+        assert_eq!(values(&issues, "outcome"), ["answer", "again"]);
 
         let path = format!("/desk/issues/{}/resolve", values(&issues, "issue")[0]);
         let form = [("key", "voucher"), ("outcome", "answer"), ("subject", values(&issues, "subject")[0]), ("answer", "never")];

@@ -59,7 +59,7 @@ on_both_databases! {
         let list = operator.page("/desk/orders?verdict=differs&payment=unpaid&shipping=open").await;
         assert!(list.contains("Ada") && !list.contains("Bob"), "{list}");
         let page = operator.page(&format!("/desk/orders/{old}")).await;
-        assert_shows(&page, &["Invoice INV/1", r#"30.00 EUR</td><td class="number">27.00 EUR"#, "3 to ship", "checked <time"]);
+        assert_shows(&page, &["Invoice INV/1 issued: 27.00 EUR", r#"30.00 EUR</td><td class="number">27.00 EUR"#, "3 to ship", "checked <time"]);
         let path = format!("/v1/orders/{old}/check");
         let body = world.shop().get(&path).await.expect(200).json();
         assert_eq!(body["comparison"]["differences"], json!([{"kind": "net_sale", "shop": "30", "erp": "27"}]));
@@ -75,6 +75,8 @@ on_both_databases! {
             world.database().execute(&format!("UPDATE connections SET kind = '{kind}'"));
             assert_eq!(counts(&world), VerdictCounts { not_checked: 2, ..VerdictCounts::default() });
             assert_lists(&world, "verdict=agrees", &[]).await;
+            assert!(!operator.page("/desk").await.contains("Are the books right?"));
+            assert!(!operator.page(&format!("/desk/orders/{old}")).await.contains("Shop and ERP"));
             assert_eq!(world.shop().get(&path).await.expect(200).json()["verdict"], "not_checked");
         }
     }
@@ -142,7 +144,12 @@ on_both_databases! {
         let in_yen = shop.post("/v1/orders", "yen", &costing("2000000100", "JPY")).await.expect(201).json();
         pay(in_yen["orderId"].as_str().expect("an id"), "JPY").await;
         let operator = Operator::new(&world).await;
-        let sums = [r#">12.90 EUR</td><td class="number">35.00 EUR"#, r#">0 JPY</td><td class="number">2000000070 JPY"#];
+        let sums = [r#"to_customers">12.90 EUR<"#, r#"by_customers">35.00 EUR<"#, r#"to_customers">0 JPY<"#, r#"by_customers">2000000070 JPY<"#];
+        for (owed, expected) in [("to_customers", [true, false, false]), ("by_customers", [false, true, true])] {
+            let list = operator.page(&format!("/desk/orders?owed={owed}")).await;
+            assert_eq!([&reduced, &raised, &shipped].map(|order_id| list.contains(order_id.as_str())), expected, "{list}");
+            assert!(!list.contains("Dan"), "{list}");
+        }
         assert_shows(&operator.page("/desk").await, &sums);
         assert_eq!(gauge(&world, "orders_owed_minor_units", &["acme", "EUR", "customers"]), Some(1290));
         assert_lists(&world, "paymentStatus=refund_due", &[&reduced]).await;

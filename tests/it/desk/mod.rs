@@ -19,6 +19,7 @@ use support::world::{CLIENT, TENANT, World, on_either_database, on_postgres};
 mod audit_log;
 mod balance;
 mod books;
+mod history;
 pub mod repairs;
 mod single_sign_on;
 
@@ -345,7 +346,7 @@ on_either_database! {
         let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
         let table = desk_request(&browser, Method::GET, "/desk/orders.csv", &cookie, &[]).await.expect(200).text();
         let mut numbers: Vec<&str> = table.lines().skip(2).filter_map(|line| line.split('"').nth(3)).collect();
-        assert!(table.lines().nth(1).is_some_and(|line| line.contains("Eva;'=HYPERLINK(1)") && line.contains("12.50")), "{table}");
+        assert!(table.lines().nth(1).is_some_and(|line| line.contains("Eva;'=HYPERLINK(1)") && line.ends_with(r#","EUR",12.50"#)), "{table}");
         numbers.sort_unstable();
         numbers.dedup();
         assert_eq!((table.lines().count(), numbers.len()), (1_202, 1_200));
@@ -399,6 +400,7 @@ on_either_database! {
         let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
         let path = format!("/desk/orders/{}", order.json()["orderId"].as_str().expect("it has an id"));
         desk_request(&browser, Method::GET, &path, &cookie, &[]).await.expect(404);
+        desk_request(&browser, Method::GET, &history::page_of_export(&world), &cookie, &[]).await.expect(404);
         for page in ["/desk", "/desk/orders", "/desk/orders.csv", "/desk/issues", "/desk/connections", "/desk/audit-log"] {
             let text = desk_request(&browser, Method::GET, page, &cookie, &[]).await.expect(200).text();
             assert!(!text.contains("cus_123") && !text.contains("ord_"), "{page}: {text}");

@@ -120,13 +120,13 @@ on_either_database! {
             relay.drain(&world).await;
             assert_eq!(order(&shop, &order_id).await["status"], status, "{id}");
         }
-        assert!(operator.page("/desk/issues").await.contains("needs a product for variant SHIRT (web#2)"));
+        assert!(operator.page("/desk/issues").await.contains("needs a product for variant 2 of SHIRT"));
 
         // The ERP has the code TEE, but the operator has replaced it.
         operator.post("/desk/mappings", &[("source", "sku:TEE"), ("target", "TEE-NEW")]).await.expect(303);
         buy(&shop, "4", &json!([{"sku": "TEE", "variantId": "web#4", "qty": 1}])).await;
         relay.drain(&world).await;
-        assert!(operator.page("/desk/issues").await.contains("needs a product for variant TEE (web#4)"));
+        assert!(operator.page("/desk/issues").await.contains("needs a product for variant 4 of TEE"));
     }
 
     async fn a_sku_a_fee_and_a_tax_are_mapped_in_turn(world: World) {

@@ -133,7 +133,7 @@ const ADVICE: &[(&str, &str, &str, &str)] = &[
     // Missing goods may be refunded or delivered already.
     ("pay 30", "shortfall 3 2", "", "The customer has them: accept the difference."),
     ("pay 30, refund 10", "shortfall 3 2", "", "The 10.00 EUR that are refunded were for them: refund nothing again"),
-    ("pay 30", "excess 3 4", "", "As a gift or a replacement: accept the difference"),
+    ("pay 30", "excess 3 4", "", "As a gift or a replacement: make sure that the ERP charges nothing for them, and then accept"),
 
     // Money
     ("pay 30", "net_paid 30 0", "", "never came: record the reversal here."),
@@ -295,7 +295,7 @@ fn a_step_that_the_service_can_take_has_its_form() {
         let text = issue.main_text();
 
         for (step, form) in [
-            ("record the reversal", OrderForm::Reversal),
+            ("record the reversal here", OrderForm::Reversal),
             ("as a further payment", OrderForm::FurtherPayment),
             ("returned outside the shop", OrderForm::ReturnedMoney),
             ("cancel the order.", OrderForm::Cancellation),

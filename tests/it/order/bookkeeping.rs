@@ -335,6 +335,7 @@ on_both_databases! {
         let operator = Operator::new(&world).await;
         let list = operator.page("/desk/issues").await;
         assert!(list.contains("at 7 % would be booked on") && list.contains("--accept-revenue-account 7"), "{list}");
+        assert!(list.contains("<summary>Details for your administrator") && !list.contains("Details: "), "{list}");
         let page = operator.page(&format!("/desk/orders/{}", first.id)).await;
         for part in ["a setting of the connection", "Checked: net sale, goods.", "Not checked: tax, net paid."] {
             assert!(page.contains(part), "{part}: {page}");

@@ -326,6 +326,11 @@ on_either_database! {
         }
 
         save(&world, &shop, &mugs(13, "on-hold", 2)).await;
+        let order_id = world.rows("SELECT order_id FROM orders")[0]["order_id"].clone();
+        let path = format!("/desk/orders/{}", order_id.as_str().expect("an id"));
+        let page = crate::desk::page_at(&world, &path).await;
+        assert!(page.contains(r#"bad">Disputed<"#) && page.contains("In the shop: <strong>on-hold<"), "{page}");
+
         charge_back(&world).await;
         save(&world, &shop, &mugs(14, "failed", 2)).await;
         assert!(has_only(&world, "payment_reversed") && text(&world).contains("20.00 EUR"));

@@ -147,7 +147,7 @@ on_either_database! {
         let shop = Woo::connect(&world);
         let refunds: Vec<_> = (0..2_000).map(|id| json!({"id": id, "total": "-1"})).collect();
         send(&world, &shop, &order("23a", json!({"currency": format!("EUR{}", "<a>".repeat(50_000)), "refunds": refunds}))).await;
-        assert!(text(&world).contains("2000 refunds"));
+        assert!(text(&world).contains("refunds (2000 in all)"));
     }
 
     async fn an_unreadable_order_is_one_entry_and_stays_closed(world: World) {

@@ -355,6 +355,25 @@ on_either_database! {
         assert_eq!(trade.newest_state().await, "order.amended: 2 wait");
     }
 
+    async fn a_refund_overtakes_a_payment_in_doubt_but_no_amendment(world: World) {
+        let trade = Trade::exported(&world, Some(EVERYTHING), &mugs(3)).await;
+        trade.connect(&json!({"accepts": EVERYTHING, "unknownOutcome": "hold"}));
+        trade.erp.always("payment.received", Step::AcceptThenCut);
+        trade.pay(30).await;
+        trade.deliver().await;
+
+        trade.erp.always("order.amended", Step::Status(429));
+        trade.put(&mugs(2)).await.expect(200);
+        trade.refund_one_mug().await.expect(201);
+        trade.relay.step().await;
+        trade.relay.step().await;
+        assert!(trade.erp.refunds().is_empty(), "{:?}", trade.types());
+
+        trade.erp.always("order.amended", Step::Accept);
+        trade.deliver().await;
+        assert_eq!(trade.erp.refunds().len(), 1, "{:?}", trade.types());
+    }
+
     async fn an_exported_order_cannot_begin_to_wait_for_its_payment(world: World) {
         let trade = Trade::exported(&world, Some(EVERYTHING), &mugs(3)).await;
 

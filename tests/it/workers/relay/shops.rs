@@ -21,7 +21,7 @@ use support::world::{TENANT, World, on_either_database};
 mod rejections;
 mod woocommerce;
 
-const KEY: (&str, &str) = ("ORDERS_SECRET_WOO_API", "ck:cs");
+const KEY: (&str, &str) = ("ORDERS_SECRET_WOO_API", "ck:cs_of_the_shop");
 
 /// Connects the shop of a channel as an operator does.
 fn tell(world: &World, channel: &str, how: &[&str]) {
@@ -269,7 +269,8 @@ on_either_database! {
         let history = sold.erp.get(&format!("/v1/orders/{}/history", sold.order_id)).await.expect(200).json().to_string();
         assert!(history.contains("orders.cancelled") && history.contains("order.cancelled_at_erp"), "{history}");
         let page = page_at(&world, &format!("/desk/orders/{}", sold.order_id)).await;
-        assert!(page.contains("Cancelled in the ERP") && page.contains("Shop, attempt 2"), "{page}");
+        assert!(page.contains("Cancelled in the ERP") && page.contains("The shop was told of the cancellation") && page.contains("After 2 attempts"), "{page}");
+        assert!(page.contains("In the shop: <strong>cancelled</strong>"), "{page}");
     }
 
     async fn cancel_after_shipment_needs_operator_and_leaks_no_key(world: World) {
@@ -277,11 +278,11 @@ on_either_database! {
         let url = format!("http://{}", sold.shop.address());
         tell(&world, CHANNEL, &["woocommerce", "--url", &url, "--secret-env", KEY.0, "--key-in-url"]);
         sold.shop.with(|shop| shop.needs_key_in_url = true);
-        sold.shop.script("GET notes", &[Action::RejectWith("no ?consumer_secret=cs here")]);
+        sold.shop.script("GET notes", &[Action::RejectWith("no ?consumer_secret=cs_of_the_shop here")]);
         let told = text(&sold.ship("OUT/1", json!({"items": [{"lineId": "108", "qty": 1}]})).await, "operationId");
         cancelled(&world, &sold.order_id, b"SO-1/cancelled").await;
         sold.relay.drain(&world).await;
-        assert_eq!(operation(&sold.erp, &told).await["shop"]["attempts"][0]["detail"], "the shop returned 503 'no ?consumer_secret=… here'");
+        assert_eq!(operation(&sold.erp, &told).await["shop"]["attempts"][0]["detail"], "the shop returned 503 'no ?consumer_secret=[redacted] here'");
         let stuck = sold.erp.get("/v1/issues").await.expect(200).json()["stuck"].take();
         assert_eq!((&stuck[0]["kind"], sold.status().as_str()), (&json!("order.cancelled_at_erp"), "processing"));
     }

@@ -377,7 +377,16 @@ async fn cancellation(session: &mut Session) -> RuleResult {
     let (mut order, _) = exported_order(session).await?;
 
     deliver_twice(session, "its cancellation", &order.cancel()?).await?;
-    session.verify(&order, Section::Status).await
+    session.verify(&order, Section::Status).await?;
+
+    // A cancellation overtakes a refund, whose money must be booked despite its older sequence.
+    let (mut order, _) = paid_order(session).await?;
+    let refund = order.refund()?;
+    let cancellation = order.cancel()?;
+    session.deliver("its cancellation", &cancellation).await?;
+    session.deliver("an overtaken refund", &refund).await?;
+    session.compare(&order).await?;
+    Ok(())
 }
 
 async fn nothing_to_cancel(session: &mut Session) -> RuleResult {
@@ -427,7 +436,10 @@ async fn withdrawn_refund(session: &mut Session) -> RuleResult {
 
     let copy = order.late_copy(&refund);
     session.deliver("a late copy of the refund", &copy).await?;
-    session.verify(&order, Section::Goods).await
+    session.verify(&order, Section::Goods).await?;
+
+    session.deliver("another refund", &order.refund()?).await?;
+    session.verify(&order, Section::Money).await
 }
 
 async fn reversed_payment(session: &mut Session) -> RuleResult {
