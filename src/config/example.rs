@@ -66,7 +66,9 @@ fn describe(setting: &Arg) -> String {
     let help = comment(&format!("{}.", help.trim_end_matches('.')));
     let values = comment(&format!("Values: {}.", valid_values(&name)));
     let old_name = match renamed::old_name(&name) {
-        Some(old) => comment(&format!("Its former name {old} is deprecated, and still works.")),
+        Some(old) => comment(&format!(
+            "Its former name {old} is deprecated, and still works."
+        )),
         None => String::new(),
     };
     let default = setting

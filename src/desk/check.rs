@@ -101,7 +101,10 @@ impl CheckView {
             // A payout that is due and not booked yet has the amount zero in the ERP.
             if payment.name.starts_with(PAYOUT) && !payment.erp.is_zero() {
                 let amount = currency.format_amount(payment.erp);
-                bookings.push(format!("{} paid out: {amount}", label_of_money(&payment.name)));
+                bookings.push(format!(
+                    "{} paid out: {amount}",
+                    label_of_money(&payment.name)
+                ));
             }
         }
 

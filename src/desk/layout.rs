@@ -147,7 +147,10 @@ mod tests {
 
     #[test]
     fn filters_survive_an_action() {
-        assert_eq!(with_done("/desk/issues", "retry"), "/desk/issues?done=retry");
+        assert_eq!(
+            with_done("/desk/issues", "retry"),
+            "/desk/issues?done=retry"
+        );
         assert_eq!(
             with_done("/desk/issues?cause=a&done=cancel", "retry"),
             "/desk/issues?cause=a&done=retry"

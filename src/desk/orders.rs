@@ -282,7 +282,11 @@ impl Download {
                 &order.channel,
                 order.status.as_str(),
             ];
-            let rest = [erp_reference.unwrap_or_default(), &created_at, &order.currency];
+            let rest = [
+                erp_reference.unwrap_or_default(),
+                &created_at,
+                &order.currency,
+            ];
             csv::row_with_numbers(&mut table, &[&names[..], &rest].concat(), &[order.gross]);
         }
         self.left -= i64::try_from(orders.len()).unwrap_or(self.left);

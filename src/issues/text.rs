@@ -45,7 +45,8 @@ impl Issue {
     pub fn wording(&self) -> Wording {
         // An issue of version 0.1 has its whole text instead of parameters.
         if let Some(whole_text) = &self.params.text {
-            let (first, rest) = split_first_sentence(whole_text).unwrap_or((whole_text.as_str(), ""));
+            let (first, rest) =
+                split_first_sentence(whole_text).unwrap_or((whole_text.as_str(), ""));
             return Wording {
                 what_is_wrong: first.to_owned(),
                 what_to_do: rest.to_owned(),
@@ -280,10 +281,7 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "The shop has taken back a change that staff had made in the ERP by hand.",
             "Take that change back in the ERP too. Then choose Done.",
         ),
-        C::ChangeRejected => (
-            "The ERP did not apply a change: {value}.",
-            CHANGE_BY_HAND,
-        ),
+        C::ChangeRejected => ("The ERP did not apply a change: {value}.", CHANGE_BY_HAND),
         C::OrderDeleted => (
             "The shop has deleted the order, which is still being delivered.",
             STILL_WANTED,
@@ -296,10 +294,7 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "The order is active in the shop again, and is not reopened yet.",
             "",
         ),
-        C::PaymentFailed => (
-            "The payment has failed in the shop.",
-            "",
-        ),
+        C::PaymentFailed => ("The payment has failed in the shop.", ""),
         C::RefundedGoodsOpen => (
             "The shop has refunded goods that have not shipped, and the ERP still has them on the \
              delivery.",
@@ -343,12 +338,14 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         C::RefundAwaitingDetails => (
             "The shop has a refund{amount} that waits, because its lines cannot be fetched.",
             "The service keeps trying. If this issue stays, pass the details on to your \
-             administrator. Choose Done only if you book the refund in the ERP yourself.",
+             administrator. Choose Done only if you book the refund in the ERP yourself, and the \
+             customer has got the money.",
         ),
         C::RefundNotSent => (
             "The shop has a refund{amount} that was not sent to the ERP.",
             "Book the refund in the ERP by hand, unless the ERP already has it. Write no credit \
-             note for a part that only returns an overpayment. Then choose Done.",
+             note for a part that only returns an overpayment. Choose Done once the customer has \
+             got what is due.",
         ),
         C::RefundsUnreadable => (
             "The order's refunds ({value} in all) are not sent to the ERP, because there are too \
@@ -404,10 +401,7 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
              how its money went back.",
             "How did the customer get that money?",
         ),
-        C::GoodsStopped => (
-            "The order may not ship: {value}.",
-            STILL_WANTED,
-        ),
+        C::GoodsStopped => ("The order may not ship: {value}.", STILL_WANTED),
         C::RefundedGoodsUnclear => (
             "The shop has refunded {value}, and only a part of that line has shipped.",
             "Until you answer, the refund counts for goods that have not left. Is it for those, or \
@@ -458,35 +452,17 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "Invoice the sale in the ERP with the same number and date, or with the next number if \
              that one is taken. Do not send the invoice, because the customer may have it already.",
         ),
-        C::NetSaleDiffers => (
-            "The ERP's books differ from the order{amount}.",
-            "",
-        ),
-        C::TaxDiffers => (
-            "The tax in the ERP differs from the order.",
-            "",
-        ),
+        C::NetSaleDiffers => ("The ERP's books differ from the order{amount}.", ""),
+        C::TaxDiffers => ("The tax in the ERP differs from the order.", ""),
         C::SettingMissing => (
             "Invoices stay drafts, because {value}.",
             "Ask your administrator to make the setting that the details describe. The service \
              then posts those drafts by itself.",
         ),
-        C::PaymentDiffers => (
-            "The payments in the ERP differ from the order.",
-            "",
-        ),
-        C::InvoicingIncomplete => (
-            "The order cannot be invoiced automatically.",
-            "",
-        ),
-        C::InvoiceNotSent => (
-            "The customer has not received {value}.",
-            "",
-        ),
-        C::PayoutStopped => (
-            "A refund{amount} is not booked as paid out.",
-            "",
-        ),
+        C::PaymentDiffers => ("The payments in the ERP differ from the order.", ""),
+        C::InvoicingIncomplete => ("The order cannot be invoiced automatically.", ""),
+        C::InvoiceNotSent => ("The customer has not received {value}.", ""),
+        C::PayoutStopped => ("A refund{amount} is not booked as paid out.", ""),
         C::ReportInvalid => (
             "The order is not checked, because the ERP's report of its sale is invalid.",
             "Ask your administrator to have the ERP's report corrected as the details say. The \

@@ -378,7 +378,10 @@ impl Advice {
                     ),
                 ],
             ),
-            Advice::ReverseInvoice => ("The order is cancelled, so {remove_charge} in the ERP.", &[]),
+            Advice::ReverseInvoice => (
+                "The order is cancelled, so {remove_charge} in the ERP.",
+                &[],
+            ),
             Advice::CancelCredit => (
                 "The credit notes are {gap} too high, so {remove_credit} in the ERP.",
                 &[],
@@ -404,7 +407,10 @@ impl Advice {
                 "The credit notes are {gap} lower than the refunds. Have staff written a credit \
                  note for that amount which is not linked to the sale?",
                 &[
-                    ("Yes", "give that credit note the sale's number as its source"),
+                    (
+                        "Yes",
+                        "give that credit note the sale's number as its source",
+                    ),
                     (
                         "No",
                         "write a credit note of {gap} with the refund's tax, and with the sale's \

@@ -552,13 +552,8 @@ pub fn cancel_rejected(reason: &str, ledger: &Ledger) -> Issue {
 fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
     const CODE: IssueCode = IssueCode::PaidNotRefunded;
     const REFUND: (&str, &str) = ("The customer is to get it back", "refund it in the shop");
-    const RETURNED: (&str, &str) = (
-        "It was returned outside the shop",
-        "record that here",
-    );
-    const CHARGED_BACK: (&str, &str) = (
-        "It was charged back", "record the reversal here",
-    );
+    const RETURNED: (&str, &str) = ("It was returned outside the shop", "record that here");
+    const CHARGED_BACK: (&str, &str) = ("It was charged back", "record the reversal here");
     const REOPEN: (&str, &str) = (
         "The cancellation is a mistake",
         "reopen the order in the shop",
@@ -590,7 +585,8 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
     }
 
     if !ledger.state().is_cancelled() {
-        let detail = "The order was reduced after its payment. Which of these is true of that money?";
+        let detail =
+            "The order was reduced after its payment. Which of these is true of that money?";
         return Some(issue.detail(detail).choices(&[REFUND, RETURNED]));
     }
 

@@ -225,11 +225,15 @@ pub fn payments(
     Ok(payments)
 }
 
-/// Adds to the ledger the payment and the refunds that were booked by hand.
+/// Adds to the ledger the payment and the refunds that were booked by hand, except the refunds that
+/// staff have reversed since.
 pub fn count_booked_by_hand(ledger: &mut Ledger, bookings: &[ManualBooking]) {
     let currency = &ledger.order().currency;
     let money: Vec<BookedByHand> = bookings
         .iter()
+        .filter(|booking| {
+            booking.kind == ManualKind::Payment || booking.is_standing_refund(bookings)
+        })
         .filter_map(|booking| money_of(booking, currency))
         .collect();
 

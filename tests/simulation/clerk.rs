@@ -5,12 +5,12 @@ pub mod questions;
 
 use model::comparison::{Difference, DifferenceKind};
 use model::ledger::Stop;
-use order_service::issues::{Issue, IssueCode};
+use order_service::issues::{Issue, IssueCode, refund_subject};
 use order_service::order::differences::{self, Advice};
 
 use crate::erp::books::{Id, Journal, Memo};
 use crate::erp::{ErpSale, Movement, whole};
-use crate::generator::{Link, PRODUCTS, Product, Webhook};
+use crate::generator::{Link, ManualReturn, PRODUCTS, Product, Webhook};
 use crate::shop::{NAMES, Status};
 use crate::snapshot::PAYMENT_NAME;
 use crate::tax::Tax;
@@ -90,6 +90,10 @@ fn follow_text(world: &mut World, issue: &Issue) {
             if unpaid > 0 {
                 world.record_transfer(unpaid);
             }
+        }
+        IssueCode::RefundNotSent => {
+            return_money_of_refund(world, issue);
+            enter_by_hand(world, issue);
         }
         code if is_by_hand(code) => enter_by_hand(world, issue),
         IssueCode::PaidNotRefunded => refund(world, amount),
@@ -306,6 +310,22 @@ fn refund(world: &mut World, amount: i64) {
         world.in_shop(Webhook::Once, |shop, tick| shop.refund(amount, None, tick));
     } else {
         world.record_transfer(-amount);
+    }
+}
+
+/// Transfers what the customer has yet to get of the refund that the issue is about.
+fn return_money_of_refund(world: &mut World, issue: &Issue) {
+    let to_return = world.shop.to_return();
+
+    for refund in &mut world.shop.refunds {
+        let is_meant = refund_subject("", "1", &refund.tick.to_string()) == issue.subject;
+        let amount = refund.unreturned.min(to_return);
+        if is_meant && amount > 0 {
+            refund.unreturned -= amount;
+            refund.paid_out += amount;
+            refund.by_hand = Some(ManualReturn::Bank);
+            world.shop.cash -= amount;
+        }
     }
 }
 

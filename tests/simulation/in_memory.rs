@@ -20,7 +20,7 @@ use order_service::issues::{Answer, Issue, IssueCode, IssueList, IssueState, boo
 use order_service::order::ledger::count_booked_by_hand;
 use order_service::order::{decision, money_issues, questions};
 use order_service::problem::Code;
-use order_service::store::order::booked_by_hand::ManualBooking;
+use order_service::store::order::booked_by_hand::{ManualBooking, ManualKind};
 use order_service::workers::inbox::plan::{
     self, EventFacts, EventKind, InboxAction, InboxCommand, InboxFacts, OurOrder, ShopFacts,
 };
@@ -445,10 +445,24 @@ impl Service {
 
         if let Some(booking) = booked_by_closing(issue) {
             count_booked_by_hand(&mut self.ledger, std::slice::from_ref(&booking));
+
+            let is_deletion = booking.kind == ManualKind::RefundDeletion;
             self.manual_bookings.push(booking);
+            if is_deletion {
+                self.count_manual_bookings_again();
+            }
         }
         self.version += 1;
         self.review();
+    }
+
+    /// Counts what was booked by hand anew, as the service does whenever it loads the order.
+    fn count_manual_bookings_again(&mut self) {
+        let mut stored = self.ledger.clone().into_stored();
+        stored.refunds.retain(|entry| entry.id.is_some());
+
+        self.ledger = Ledger::from_stored(stored);
+        count_booked_by_hand(&mut self.ledger, &self.manual_bookings);
     }
 
     pub fn differs(&self) -> bool {

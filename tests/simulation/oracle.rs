@@ -155,7 +155,7 @@ impl Difference {
                 D::TooManyGoods,
             ],
             // A full refund would have stopped the goods. Staff are asked to change the books, so
-            // their edits are judged only afterwards. The refund's money is left to them, too.
+            // their edits are judged only afterwards. They are also told to return its money.
             C::RefundNotSent => &[
                 D::UnreturnedRefund,
                 D::NetSale,

@@ -1,6 +1,7 @@
 //! Sequences that once failed, and that the generator rarely finds.
 
 use connector::erp::bookkeeping::InvoiceWhen;
+use order_service::issues::IssueCode;
 
 use crate::generator::{
     Accuracy, BookingFault, Direction, Discount, Dispute, EVERYTHING, ErpEdit, Event, Link,
@@ -165,6 +166,46 @@ fn a_lost_parcel_is_reported_although_the_shop_has_removed_its_line() {
 
     let sale = world_after(setup, &events).sale.unwrap();
     assert_eq!((sale.shipped(1), sale.kept(1)), (1, 0));
+}
+
+#[test]
+fn a_lost_parcel_of_a_removed_line_is_reported_although_another_one_is_left() {
+    use Event::{RestoreBackup, ShipPiece};
+
+    let events = [ShipPiece(1), ShipPiece(1), RestoreBackup(1), Edit(1, -2)];
+    let setup = Setup {
+        has_clerk: false,
+        ..BY_CARD
+    };
+
+    let world = world_after(setup, &events);
+    assert!(world.service.issues.has_open(&[IssueCode::ShipmentMissing]));
+}
+
+/// The shop refunds all 80 and reduces the order to 70, and the service sees both at once. It
+/// cannot send that refund, so the clerk books it by hand.
+#[test]
+fn a_refund_that_was_booked_by_hand_is_taken_back_after_its_deletion() {
+    let setup = Setup {
+        method: Method::CashOnDelivery,
+        ..BY_CARD
+    };
+    let mut world = World::new(setup, None);
+    world.play(with(RefundRest, Webhook::Lost));
+    world.play(with(Reopen, Webhook::Lost));
+    world.play(Step::plain(Edit(0, -1)));
+    world.catch_up();
+
+    let not_sent = world.service.issues.open(IssueCode::RefundNotSent).next();
+    let not_sent = not_sent.cloned().unwrap();
+    world.service.close(&not_sent);
+    assert_eq!(world.service.ledger.balance().refunded, 80.into());
+
+    world.play(Step::plain(DeleteRefund));
+    assert!(world.service.issues.has_open(&[IssueCode::RefundDeleted]));
+
+    assert_eq!(crate::judge(&mut world), Ok(()), "\n{world}");
+    assert_eq!(world.service.ledger.balance().refunded, 0.into());
 }
 
 #[test]

@@ -25,7 +25,7 @@ pub enum ManualKind {
     RefundBeforePayment,
     /// Any other refund.
     Refund,
-    /// The reversal of a refund that the service had sent, and that the shop has deleted since.
+    /// The reversal of a refund that was sent or booked by hand, and that the shop has deleted since.
     RefundDeletion,
 }
 
@@ -43,6 +43,27 @@ pub struct ManualBooking {
     pub currency: Option<String>,
     /// When the customer paid, for a payment.
     pub paid_at: Option<Timestamp>,
+}
+
+impl ManualBooking {
+    /// Whether this books a refund, and none of `bookings` has reversed that refund since.
+    #[must_use]
+    pub fn is_standing_refund(&self, bookings: &[ManualBooking]) -> bool {
+        let is_refund = matches!(
+            self.kind,
+            ManualKind::Refund | ManualKind::RefundBeforePayment
+        );
+        let deletion = subject_of_deletion(&self.subject);
+
+        is_refund && bookings.iter().all(|other| other.subject != deletion)
+    }
+}
+
+/// The subject of the deletion of a refund that the service has never sent. Of such a refund, only
+/// the `subject` of its issue is stored, which is a digest of its id. The format is frozen.
+#[must_use]
+pub fn subject_of_deletion(subject: &str) -> String {
+    format!("{subject}/deleted")
 }
 
 impl OrderRow {

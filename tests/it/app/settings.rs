@@ -349,7 +349,10 @@ fn a_retired_or_deprecated_setting_causes_a_warning() {
     assert!(output.status.success(), "{output:?}");
 
     let log = String::from_utf8_lossy(&output.stderr);
-    assert!(log.contains("ORDERS_WORKERS is no longer a setting"), "{log}");
+    assert!(
+        log.contains("ORDERS_WORKERS is no longer a setting"),
+        "{log}"
+    );
     assert!(log.contains("ORDERS_KEY_MEMORY is deprecated"), "{log}");
 }
 

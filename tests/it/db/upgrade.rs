@@ -160,7 +160,11 @@ async fn open_issues_keep_their_ids_and_codes() {
             let (database, recording) = saved.upgraded(dialect);
             let service = Process::serve(database.url(), &[]);
             let operator = caller_of("acme", &service, &recording);
-            let page = operator.get("/v1/issues?limit=100").await.expect(200).json();
+            let page = operator
+                .get("/v1/issues?limit=100")
+                .await
+                .expect(200)
+                .json();
             assert_eq!(
                 issues(&page),
                 issues(&recording["stuck"]["acme"]),

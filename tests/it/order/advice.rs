@@ -5,7 +5,9 @@ use connector::erp::Capabilities;
 use model::body::Body;
 use model::booking::{Booking, Flaw, MissingSetting, Obstacle};
 use model::comparison::Comparison;
-use model::ledger::{DocumentKind, Ledger, LedgerEvent, RefundedGoods, ReversedPayment, StateEvent};
+use model::ledger::{
+    DocumentKind, Ledger, LedgerEvent, RefundedGoods, ReversedPayment, StateEvent,
+};
 use model::sale::Sale;
 use order_service::issues::{Answer, Issue, IssueCode, IssueList, OrderForm};
 use order_service::order::{bookkeeping, decision, differences, questions};
@@ -256,14 +258,17 @@ fn an_issue_says_in_one_sentence_what_is_wrong_and_then_what_to_do() {
         assert!(!wording.what_to_do.is_empty(), "{wording:?}");
     }
 
-    let fixed = IssueCode::ALL.iter().map(|code| Issue::new(*code).value("X"));
+    let fixed = IssueCode::ALL
+        .iter()
+        .map(|code| Issue::new(*code).value("X"));
     for issue in computed.into_iter().chain(fixed) {
         let text = issue.main_text();
         let wording = issue.wording();
         let choices = issue.offered_choices();
 
         let first = &wording.what_is_wrong;
-        let is_one_statement = first.ends_with('.') && !first.contains(". ") && !first.contains('?');
+        let is_one_statement =
+            first.ends_with('.') && !first.contains(". ") && !first.contains('?');
         assert!(is_one_statement, "{text}");
 
         assert!(words(first) <= 25, "{text}");

@@ -177,8 +177,16 @@ mod tests {
 
         for (status, body, expected) in [
             (401, "no key nordwind", "no key [redacted]"),
-            (200, r#"{"error": "nordwind"}"#, r#"{"error": "[redacted]"}"#),
-            (200, r#"{"result": "nordwind"}"#, r#"{"result": "nordwind"}"#),
+            (
+                200,
+                r#"{"error": "nordwind"}"#,
+                r#"{"error": "[redacted]"}"#,
+            ),
+            (
+                200,
+                r#"{"result": "nordwind"}"#,
+                r#"{"result": "nordwind"}"#,
+            ),
         ] {
             let mut response = Response {
                 status,

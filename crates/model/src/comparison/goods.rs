@@ -6,6 +6,7 @@ use rust_decimal::Decimal;
 
 use super::{ComparedLine, Difference, DifferenceKind};
 use crate::ledger::{Goods, Ledger};
+use crate::money;
 use crate::order::OrderLine;
 use crate::sale::{MatchedLine, QUANTITY_DIGITS, Sale, SaleLine, Unreported};
 use crate::shipment::Shipment;
@@ -220,10 +221,7 @@ impl<'a> GoodsComparison<'a> {
             shipped_by_erp += line.ours.returned;
         }
 
-        // The quantity of each shipment was rounded on its own, when it was converted.
-        let rounding =
-            Decimal::new(1, QUANTITY_DIGITS) * Decimal::from(self.ledger.shipments().len());
-        if line.ours.shipped - shipped_by_erp <= rounding {
+        if line.ours.shipped - shipped_by_erp <= self.rounding_of_shipments() {
             return None;
         }
 
@@ -247,12 +245,17 @@ impl<'a> GoodsComparison<'a> {
         ))
     }
 
-    /// The differences for lines that the shop has removed after they had shipped, and of which the
-    /// ERP shows no shipment.
+    /// How far the recorded quantity of a line can be off. The quantity of each shipment was rounded
+    /// on its own, when it was converted.
+    fn rounding_of_shipments(&self) -> Decimal {
+        Decimal::new(1, QUANTITY_DIGITS) * Decimal::from(self.ledger.shipments().len())
+    }
+
+    /// The differences for lines that the shop has removed, and of which the ERP has shipped less
+    /// than the ledger has recorded.
     ///
     /// A book has shipped, the ERP loses that parcel, and the shop takes the book off the order.
-    /// Both sides now have no book, but the customer has one. The unit of a removed line is
-    /// unknown, so only the loss of all its pieces can be seen.
+    /// Both sides now have no book, but the customer has one.
     fn lost_pieces_of_removed_lines(&self) -> Vec<Difference> {
         if !self.has_all_movements() || self.sale.lacks(Unreported::Lines) {
             return Vec::new();
@@ -267,26 +270,54 @@ impl<'a> GoodsComparison<'a> {
 
         let mut differences = Vec::new();
         for (line_id, shipped) in removed {
-            // An ERP need not report a line that is no longer sold.
-            let mut sold_lines = self.sale.lines.iter().flatten();
-            let Some(sold) = sold_lines.find(|sold| sold.line_id.as_deref() == Some(line_id))
-            else {
+            let Some(shipped_by_erp) = self.most_shipped_of_removed_line(line_id) else {
                 continue;
             };
-            if sold.is_service || !sold.shipped.is_empty() {
+            if shipped - shipped_by_erp <= self.rounding_of_shipments() {
                 continue;
             }
 
-            let name = sold.name.as_deref().or(sold.sku.as_deref());
+            let sold = self.sold_line(line_id);
+            let name = sold.and_then(|sold| sold.name.as_deref().or(sold.sku.as_deref()));
             differences.push(Difference::between(
                 DifferenceKind::LostShipment,
                 name.or(Some(line_id)),
                 shipped,
-                Decimal::ZERO,
+                shipped_by_erp,
             ));
         }
 
         differences
+    }
+
+    /// The most that the ERP can have shipped of a line that the order no longer has. The line's
+    /// unit and SKU have gone with it, so any doubt counts for the ERP. `None` if the sale does not
+    /// tell.
+    fn most_shipped_of_removed_line(&self, line_id: &str) -> Option<Decimal> {
+        let own_line = self.sold_line(line_id);
+        let is_left_out = own_line.is_none() && self.sale.lacks(Unreported::RemovedLines);
+        if is_left_out || own_line.is_some_and(|sold| sold.is_service) {
+            return None;
+        }
+
+        // Any line without an id may be the removed one: an old sale has no ids, and staff may have
+        // entered the lost parcel on a new line.
+        let sold_lines = self.sale.lines.iter().flatten();
+        let without_id = sold_lines.filter(|sold| sold.line_id.is_none());
+
+        // A service counts as shipped, although it is in no parcel. A mere note has no SKU.
+        let mut others = without_id.clone();
+        if own_line.is_none() && others.any(|sold| sold.is_service && sold.sku.is_some()) {
+            return None;
+        }
+
+        let candidates = own_line.into_iter().chain(without_id);
+        money::sum(candidates.map(SaleLine::most_shipped_in_any_unit))
+    }
+
+    fn sold_line(&self, line_id: &str) -> Option<&'a SaleLine> {
+        let mut sold_lines = self.sale.lines.iter().flatten();
+        sold_lines.find(|sold| sold.line_id.as_deref() == Some(line_id))
     }
 
     /// The difference for a recorded shipment that lists no lines, like those of an order without

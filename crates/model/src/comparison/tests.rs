@@ -380,6 +380,13 @@ fn a_recorded_shipment_must_be_in_the_erp() {
         // The shop has since removed the line.
         ("ship 8, edit 0 1", "open 0, total 20", "lost_shipment -8"),
         ("ship 8, edit 0 1", "shipment 8, returned 8, total 20", ""),
+        ("ship 8, edit 0 1", "shipment 5, returned 5, open 0, total 20", "lost_shipment -3"),
+        ("ship 8, edit 0 1", "lost, total 20", "lost_shipment -8"),
+        // Nothing proves a loss if the line is left out, has no id, or may have had another unit.
+        ("ship 8, edit 0 1", "omitted, total 20", ""),
+        ("ship 8, edit 0 1", "unnamed, shipment 8, returned 8, total 20", ""),
+        ("ship 8, edit 0 1", "grams 4, shipment 2, returned 2, open 0, total 20", ""),
+        ("ship 8, edit 0 1", "grams 4, shipment 1, returned 1, open 0, total 20", "lost_shipment -4"),
     ]);
 }
 

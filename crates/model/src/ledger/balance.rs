@@ -149,18 +149,13 @@ impl Balance {
     /// higher.
     ///
     /// An unpaid order of 100 can be refunded by 100. So can an order that was paid with 100 and
-    /// then reduced to 70. A cancellation does not lower this amount. Nor does a reversal whose
-    /// money is still missing, because the shop may note that very reversal as a refund.
+    /// then reduced to 70. A cancellation does not lower this amount. After a reversal, the
+    /// [ledger](super::Ledger::refundable) may accept more.
     #[must_use]
     pub fn refundable(&self) -> Decimal {
         let net_sale = self.ignoring_cancellation().net_sale().unwrap_or_default();
 
-        let mut counted = *self;
-        if !self.is_paid() {
-            counted.reversed = Decimal::ZERO;
-        }
-
-        net_sale.max(counted.paid_for_sale()).max(Decimal::ZERO)
+        net_sale.max(self.paid_for_sale()).max(Decimal::ZERO)
     }
 
     /// The balance after a further refund of `amount`.

@@ -236,7 +236,7 @@ impl Ledger {
     /// Splits and adds a refund, unless it is higher than what can still be refunded.
     fn add_refund(&mut self, id: &str, refund: &Refund) -> Result<(), LedgerRejection> {
         self.check_currency(&refund.currency)?;
-        let refundable = self.balance().refundable();
+        let refundable = self.refundable();
         if refund.amount > refundable {
             return Err(LedgerRejection::RefundTooHigh(refundable));
         }

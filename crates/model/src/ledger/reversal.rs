@@ -38,14 +38,40 @@ impl Ledger {
     /// What earlier reversals have left of a payment, and so its highest further reversal.
     #[must_use]
     pub fn reversible(&self, payment: &ReversedPayment) -> Decimal {
-        let reversed: Decimal = self
+        payment.amount - self.reversed_of(payment.id.as_deref())
+    }
+
+    /// The highest refund that can be added. That is what the
+    /// [balance](super::Balance::refundable) allows, with one exception.
+    ///
+    /// A payment of 100 is charged back, and the order is reduced to 90. The shop may still note
+    /// that chargeback as a refund of 100. So while money is missing, the refunds may come to what
+    /// was reversed of one payment. The reversals of two payments do not add up, because the second
+    /// payment may have been the money of a won dispute.
+    #[must_use]
+    pub fn refundable(&self) -> Decimal {
+        let balance = self.balance();
+        if balance.is_paid() {
+            return balance.refundable();
+        }
+
+        let most_reversed = self
             .reversals
             .iter()
-            .filter(|entry| entry.payment_id == payment.id)
-            .map(|entry| entry.reversal.amount)
-            .sum();
+            .map(|entry| self.reversed_of(entry.payment_id.as_deref()))
+            .max()
+            .unwrap_or_default();
 
-        payment.amount - reversed
+        balance.refundable().max(most_reversed - balance.refunded)
+    }
+
+    /// The sum of the reversals of the payment with this id.
+    fn reversed_of(&self, payment_id: Option<&str>) -> Decimal {
+        self.reversals
+            .iter()
+            .filter(|entry| entry.payment_id.as_deref() == payment_id)
+            .map(|entry| entry.reversal.amount)
+            .sum()
     }
 
     /// Adds a reversal, unless its reference is taken or it exceeds the rest of its payment.
@@ -190,6 +216,14 @@ mod tests {
             ("reverse 70, reverse 70", R::DuplicateReversal),
             ("reverse 70, pay 71", R::Overpayment(70.into())),
             ("reverse 100, pay 100, refund 101", R::RefundTooHigh(100.into())),
+            // The money of a won dispute is not refunded a second time.
+            ("reverse 100, pay 100, edit 9 1, refund 111", R::RefundTooHigh(110.into())),
+            ("reverse 100, pay 100, edit 9 1, refund 60, refund 51", R::RefundTooHigh(50.into())),
+            ("reverse 30, pay 30, edit 9 1, refund 111", R::RefundTooHigh(110.into())),
+            ("reverse 100, pay 50, refund 101", R::RefundTooHigh(100.into())),
+            // A refund can note a chargeback that is higher than the reduced order, but only once.
+            ("reverse 100, edit 7 1, refund 101", R::RefundTooHigh(100.into())),
+            ("reverse 100, edit 7 1, refund 60, refund 41", R::RefundTooHigh(40.into())),
             ("refund 30, via 30 none, refund 71", R::RefundTooHigh(70.into())),
         ];
 

@@ -17,6 +17,8 @@
 //! | `correction 30`, `note 30`, `reversal 30` | The other credit notes: ours, staff's, and staff's for lines |
 //! | `shipment 8` | A shipment of mugs, with the number `s` or the one in `number=` |
 //! | `returned 1`, `open 7`, `kits 2` | The other quantities of the mugs |
+//! | `grams 1000` | The size of the unit of the mugs' line |
+//! | `unnamed`, `lost`, `omitted` | The mugs' line has no id, is gone, or is not reported |
 //! | `total 70` | The sale's total. The ERP offers to invoice what its documents lack of that |
 //!
 //! Money is in the journal `card` and on `anna`, unless `in=` or `on=` say otherwise, and is not
@@ -162,6 +164,7 @@ pub(crate) fn sale(facts: &str) -> Sale {
         ..Sale::default()
     };
     let mut mugs = line("mug", 8);
+    let mut has_mugs = true;
     let mut shipments = Vec::new();
     let mut returns = Vec::new();
     let mut money = SaleMoney::default();
@@ -250,6 +253,13 @@ pub(crate) fn sale(facts: &str) -> Sale {
             "open" => mugs.open = Some(fact.figure()),
             "kits" => mugs.kits_delivered = Some(fact.figure()),
             "service" => mugs.is_service = true,
+            "grams" => mugs.unit_sizes = [("GRM".to_owned(), fact.figure())].into(),
+            "unnamed" => mugs.line_id = None,
+            "lost" => has_mugs = false,
+            "omitted" => {
+                has_mugs = false;
+                sale.unreported.push(super::Unreported::RemovedLines);
+            }
 
             "finished" => sale.is_finished = true,
             "quotation" => sale.status = SaleStatus::Quotation,
@@ -262,8 +272,13 @@ pub(crate) fn sale(facts: &str) -> Sale {
         offer_invoice(&mut books, leaves_out);
     }
 
+    let mut lines = vec![line("book", 1)];
+    if has_mugs {
+        lines.insert(0, mugs);
+    }
+
     Sale {
-        lines: Some(vec![mugs, line("book", 1)]),
+        lines: Some(lines),
         shipments: Some(shipments),
         returns: Some(returns),
         books: Some(books),

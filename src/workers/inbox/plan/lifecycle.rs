@@ -252,7 +252,7 @@ impl InboxPlanner<'_> {
     /// Whether our balance reflects the shop's figures. It does not while an edit, a refund or the
     /// deletion of a refund is still to be applied, and a deleted order's figures are unreliable.
     fn is_balance_up_to_date(&self, ours: &OurOrder) -> bool {
-        let refunds_fit = self.unrecorded_refunds(ours) <= ours.ledger.balance().refundable();
+        let refunds_fit = self.unrecorded_refunds(ours) <= ours.ledger.refundable();
         let has_deleted_refund = self.refunds_no_longer_listed(ours).next().is_some();
 
         !self.facts.current.deleted

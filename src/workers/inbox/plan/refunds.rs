@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::{InboxAction, InboxCommand, InboxPlanner, OurOrder, refund_taxes};
 use crate::db::{self, Timestamp};
 use crate::issues::{Issue, IssueCode, IssueState, OrderForm, refund_subject};
+use crate::store::order::booked_by_hand::{ManualBooking, ManualKind, subject_of_deletion};
 
 /// The most refunds of one order that are sent.
 const MAX_REFUNDS: usize = 20;
@@ -39,6 +40,11 @@ impl<'a> InboxPlanner<'a> {
         };
 
         self.keep_issues_of_withdrawn_refunds(ours);
+        for booking in &ours.manual_bookings {
+            if booking.is_standing_refund(&ours.manual_bookings) {
+                self.report_if_deleted(ours, booking);
+            }
+        }
 
         let are_too_many = current.refund_ids.len() > MAX_REFUNDS;
         let are_unreadable = current.refunds.is_none() && !self.facts.shop.has_api;
@@ -75,10 +81,69 @@ impl<'a> InboxPlanner<'a> {
     /// could not raise them again, because our order no longer has those refunds.
     fn keep_issues_of_withdrawn_refunds(&mut self, ours: &OurOrder) {
         self.keep_issues_where(|issue, _| {
+            // The issue of a refund that was booked by hand ends if the shop lists it again.
+            let mut bookings = ours.manual_bookings.iter();
+            let was_booked_by_hand =
+                bookings.any(|booking| subject_of_deletion(&booking.subject) == issue.subject);
+
             let refund_id = issue.params.value.as_ref();
             issue.code == IssueCode::RefundDeleted
+                && !was_booked_by_hand
                 && refund_id.is_some_and(|id| !ours.has_refund(id))
         });
+    }
+
+    /// Raises an issue if the shop has deleted a refund that was booked by hand.
+    ///
+    /// An operator has booked a refund of 30, and the shop deletes it. The ledger and the ERP both
+    /// still have the 30, so no comparison shows that. Closing the issue takes them off the ledger.
+    fn report_if_deleted(&mut self, ours: &OurOrder, booking: &ManualBooking) {
+        if self.lists_refund(&booking.subject) {
+            return;
+        }
+
+        // A deleted order may not list its refunds.
+        let subject = subject_of_deletion(&booking.subject);
+        if self.facts.current.deleted {
+            self.keep_issues_where(|issue, _| issue.subject == subject);
+            return;
+        }
+
+        // A snapshot can arrive with a part missing, so it is no proof of the deletion.
+        let is_reported = self.is_refund_left_to_operator(&subject);
+        if self.facts.shop.has_api && !is_reported {
+            let Some(fetched) = self.fetch_refunds_to_confirm_deletion() else {
+                return;
+            };
+            let mut ids = fetched.iter().map(|refund| &refund.id);
+            if ids.any(|id| self.refund_subject(id) == booking.subject) {
+                return;
+            }
+        }
+
+        let name = match (&booking.amount, &booking.currency) {
+            (Some(amount), Some(currency)) => format!("of {amount} {currency}"),
+            _ => "of an unknown amount".to_owned(),
+        };
+        let mut advice = "That refund was booked by hand. Cancel or reverse its credit note and any \
+                          payout in the ERP, and choose Done.";
+
+        // The ledger may take the lowered payment for a deposit, and then never asks for the rest.
+        let has_lowered_payment =
+            booking.kind == ManualKind::RefundBeforePayment && !ours.ledger.paid().is_zero();
+        if has_lowered_payment && ours.is_active() {
+            advice = "Cancel or reverse its credit note in the ERP, and choose Done. Collect the \
+                      unpaid rest from the customer, and record it on the order's page.";
+        }
+
+        let deleted = Issue::new(IssueCode::RefundDeleted).subject(&subject);
+        self.raise(deleted.value(&name).advice(advice));
+    }
+
+    /// Whether the current snapshot has the refund whose issues have this subject.
+    fn lists_refund(&self, subject: &str) -> bool {
+        let mut listed_ids = self.facts.current.refund_ids.iter();
+        listed_ids.any(|id| self.refund_subject(id) == subject)
     }
 
     /// Raises one issue for all the refunds of the order, and keeps the issues of single refunds.
@@ -289,15 +354,8 @@ impl<'a> InboxPlanner<'a> {
         }
 
         // A snapshot can arrive with a part missing, so it is no proof of the deletion.
-        let fetched = match self.fetch_refunds() {
-            Ok(fetched) => fetched,
-            Err(error) => {
-                let issue = Issue::new(IssueCode::RefundMissing)
-                    .subject(&self.refund_subject("missing"))
-                    .detail(error);
-                self.raise(issue);
-                return;
-            }
+        let Some(fetched) = self.fetch_refunds_to_confirm_deletion() else {
+            return;
         };
 
         let still_exists = fetched.iter().any(|refund| refund.id == id);
@@ -308,6 +366,20 @@ impl<'a> InboxPlanner<'a> {
         let command = InboxCommand::WithdrawRefund(id.to_owned());
         if let Some(rejection) = self.submit(command, &json!({ "externalRefundId": id })) {
             self.raise(deleted.detail(&rejection.detail));
+        }
+    }
+
+    /// The refunds that the shop's API returns. Until it does, an issue says that one is missing.
+    fn fetch_refunds_to_confirm_deletion(&mut self) -> Option<&'a [ShopRefund]> {
+        match self.fetch_refunds() {
+            Ok(fetched) => Some(fetched),
+            Err(error) => {
+                let issue = Issue::new(IssueCode::RefundMissing)
+                    .subject(&self.refund_subject("missing"))
+                    .detail(error);
+                self.raise(issue);
+                None
+            }
         }
     }
 
@@ -324,15 +396,13 @@ impl<'a> InboxPlanner<'a> {
         }
 
         for (issue, state) in self.stored_issues(IssueCode::RefundNotSent) {
-            let mut listed_ids = self.facts.current.refund_ids.iter();
-            let is_listed = listed_ids.any(|id| self.refund_subject(id) == issue.subject);
+            let is_listed = self.lists_refund(&issue.subject);
             if is_listed || *state != IssueState::Open || !issue.params.before_payment {
                 continue;
             }
 
-            // The old issue has only a digest of the refund's id.
             let deleted = Issue::new(IssueCode::RefundDeleted)
-                .subject(&self.refund_subject(&format!("{}/deleted", issue.subject)))
+                .subject(&subject_of_deletion(&issue.subject))
                 .value("from before the payment")
                 .advice(
                     "The customer has paid that much less. Collect the unpaid rest, record it on \

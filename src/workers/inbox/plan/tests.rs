@@ -269,6 +269,18 @@ impl InboxFacts {
         )
     }
 
+    fn booked_by_hand(self, kind: ManualKind, subject: &str) -> InboxFacts {
+        self.here(|ours| {
+            ours.manual_bookings.push(ManualBooking {
+                kind,
+                subject: subject.to_owned(),
+                amount: None,
+                currency: None,
+                paid_at: None,
+            });
+        })
+    }
+
     fn submitted(mut self, step: InboxCommand, code: Option<Code>) -> InboxFacts {
         self.results.commands.push((
             step,
@@ -591,6 +603,10 @@ fn refunds() {
     let refunded = || in_sync().refund("9", 5);
     let sent = |facts: InboxFacts| facts.here(|ours| ours.refunds.push(("9".to_owned(), true)));
     let waiting = |facts: InboxFacts| facts.refund_issue(C::RefundAwaitingDetails, IssueState::Open);
+    let subject = refund_subject("shop", "7", "9");
+    let deletion = format!("{subject}/deleted");
+    let by_hand = |facts: InboxFacts| facts.booked_by_hand(ManualKind::Refund, &subject);
+    let reported = |facts: InboxFacts| by_hand(facts).issue(Issue::new(C::RefundDeleted).subject(&deletion).value("of 5"), IssueState::Open);
     let unreadable = || refunded().with(|facts| facts.current.refunds = None);
     let many = (0..21).fold(in_sync(), |facts, id| facts.refund(&id.to_string(), 1));
     check(vec![
@@ -616,6 +632,14 @@ fn refunds() {
         ("sent, and only not listed", sent(in_sync()).fetched(4), ""),
         ("sent, and the shop cannot confirm", sent(in_sync()).fetch_failed(), "!refund_missing"),
         ("sent, and hidden in the trash", sent(in_sync()).deleted(), "!order_deleted"),
+        ("booked by hand", by_hand(refunded()), ""),
+        ("booked by hand, then deleted", by_hand(in_sync()), "!refund_deleted"),
+        ("booked by hand, and only not listed", by_hand(in_sync()).fetched(4), ""),
+        ("booked by hand, and the shop cannot confirm", by_hand(in_sync()).fetch_failed(), "!refund_missing"),
+        ("booked by hand, and hidden in the trash", by_hand(in_sync()).deleted(), "!order_deleted"),
+        ("its deletion is confirmed only once", reported(in_sync()).api(), "!refund_deleted"),
+        ("it is listed again", reported(refunded()), ""),
+        ("its deletion is booked too", by_hand(in_sync()).booked_by_hand(ManualKind::RefundDeletion, &deletion), ""),
     ]);
 }
 

@@ -111,7 +111,7 @@ async fn a_proxys_response_is_no_success_and_reveals_no_key() {
         json!({"name": "builtins.TypeError", "message": format!("bad request: {}", SECRET.1)});
     for (response, text) in [
         (json!({}), "does not show"),
-        (json!({"jsonrpc": "2.0", "error": quoted}), "[API key]"),
+        (json!({"jsonrpc": "2.0", "error": quoted}), "[redacted]"),
     ] {
         odoo.with(|odoo| odoo.responses[LOOKUP] = response);
         let failure = gateway

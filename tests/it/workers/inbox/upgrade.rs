@@ -118,7 +118,11 @@ async fn stuck_webhooks_keep_their_ids_and_texts_and_gain_codes() {
             service.address(),
             Some(text(&recording["apiKeys"]["acme"]).to_owned()),
         );
-        let page = operator.get("/v1/issues?limit=100").await.expect(200).json();
+        let page = operator
+            .get("/v1/issues?limit=100")
+            .await
+            .expect(200)
+            .json();
         let by_order = |page: &Value| -> BTreeMap<String, Value> {
             let entries = page["deliveries"].as_array().expect("a list").iter();
             entries

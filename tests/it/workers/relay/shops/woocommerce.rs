@@ -64,12 +64,17 @@ impl Behaviour for Woocommerce {
             );
         }
 
-        let has_key_in_url = request.path.ends_with("consumer_key=ck&consumer_secret=cs_of_the_shop");
+        let has_key_in_url = request
+            .path
+            .ends_with("consumer_key=ck&consumer_secret=cs_of_the_shop");
         if self.needs_key_in_url && !has_key_in_url {
             return http_response(401, "", r#"{"code":"woocommerce_rest_cannot_view"}"#);
         }
         if !self.needs_key_in_url {
-            assert_eq!(request.header("authorization"), "Basic Y2s6Y3Nfb2ZfdGhlX3Nob3A=");
+            assert_eq!(
+                request.header("authorization"),
+                "Basic Y2s6Y3Nfb2ZfdGhlX3Nob3A="
+            );
             assert!(!request.path.contains("consumer_"), "{}", request.path);
         }
 
