@@ -74,6 +74,11 @@ CREATE TABLE IF NOT EXISTS money (
     amount TEXT NOT NULL,
     UNIQUE (sale, kind, reference)
 );
+CREATE TABLE IF NOT EXISTS early_cancellations (
+    reference TEXT NOT NULL,               -- of an order that was cancelled before it arrived
+    sequence INTEGER NOT NULL,
+    UNIQUE (reference, sequence)
+);
 CREATE INDEX IF NOT EXISTS shipments_of_sale ON shipments (sale);
 CREATE INDEX IF NOT EXISTS documents_of_sale ON documents (sale);
 """
@@ -88,14 +93,16 @@ class Rejection(Exception):
 
 def receive(erp, message):
     """Applies a message. Returns the status and the body of the response."""
-    if "order" in message:
+    if "order" in message and not is_older_than_cancellation(erp, message):
         erp.execute(
             "INSERT OR IGNORE INTO sales (reference, content) VALUES (?, ?)",
             (message["reference"], json.dumps(message["order"])),
         )
 
     sale = find_sale(erp, message["reference"])
-    if sale is None and message["type"] == "order.cancelled":
+    if sale is None and message["type"] in ("order.cancelled", "order.created", "order.replaced"):
+        # The order was cancelled before it arrived.
+        remember_cancellation(erp, message)
         return 200, {}
     if sale is None:
         return 422, {"message": "There is no sale with this reference."}
@@ -103,7 +110,9 @@ def receive(erp, message):
     book_money(erp, sale, message)
 
     # The rest belongs to step 2.
-    if replaces_shipped_product(erp, sale, message):
+    if is_impossible_amendment(erp, sale, message):
+        if not message["desired"]["mayShip"]:
+            erp.execute("UPDATE sales SET may_ship = 0 WHERE id = ?", (sale["id"],))
         return 422, {"message": "Goods of that line have left already. Another product needs a new line."}
 
     take_money_back(erp, sale, message)
@@ -166,18 +175,34 @@ def take_money_back(erp, sale, message):
         erp.execute("REPLACE INTO money VALUES (?, 'refund', ?, '0')", (sale["id"], identity_of(message["refund"])))
 
 
-def replaces_shipped_product(erp, sale, message):
-    """Whether an edit has another SKU on a line that has shipped. Those pieces would count as the new product."""
+def remember_cancellation(erp, message):
+    """Stores the sequence of a cancellation that has found no sale, because the order may still be on its way."""
+    if message["type"] == "order.cancelled" and "desired" in message:
+        values = (message["reference"], message["desired"]["sequence"])
+        erp.execute("INSERT OR IGNORE INTO early_cancellations VALUES (?, ?)", values)
+
+
+def is_older_than_cancellation(erp, message):
+    query = "SELECT 1 FROM early_cancellations WHERE reference = ? AND sequence > ?"
+    sequence = message.get("desired", {}).get("sequence", 0)
+
+    return erp.execute(query, (message["reference"], sequence)).fetchone() is not None
+
+
+def is_impossible_amendment(erp, sale, message):
+    """Only the amendment is rejected. Later messages carry the same change, and are applied without it."""
     if message["type"] != "order.amended" or message["desired"]["sequence"] <= sale["sequence"]:
         return False
 
-    shipped = {line["line_id"]: line["sku"] for line in rows_of(erp, sale, "lines") if Decimal(line["shipped"])}
-    for line in message["desired"]["lines"]:
-        old_sku = shipped.get(line["lineId"]) if "lineId" in line else None
-        if old_sku and line.get("sku", old_sku) != old_sku:
-            return True
+    return any(replaces_shipped_product(erp, sale, line) for line in message["desired"]["lines"])
 
-    return False
+
+def replaces_shipped_product(erp, sale, desired_line):
+    """Whether a line that has shipped is to have another SKU. Its pieces would count as the new product."""
+    query = "SELECT shipped FROM lines WHERE sale = ? AND line_id = ? AND sku <> ?"
+    old = erp.execute(query, (sale["id"], desired_line.get("lineId"), desired_line.get("sku"))).fetchone()
+
+    return old is not None and Decimal(old["shipped"]) > 0
 
 
 def follow(erp, sale, message):
@@ -222,6 +247,10 @@ def set_lines(erp, sale, desired_lines):
 
     occurrences = Counter()
     for line in desired_lines:
+        # The shop no longer wants the old product, so this line too keeps its quantity of zero.
+        if replaces_shipped_product(erp, sale, line):
+            continue
+
         # A line without an id is named after its SKU: MUG#1 is the first line with mugs.
         sku = line.get("sku")
         occurrences[sku] += 1
