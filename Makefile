@@ -3,9 +3,10 @@
 # use apt-get, and only as root or with passwordless sudo.
 
 CARGO ?= cargo
+TARGET := $(or $(CARGO_TARGET_DIR),target)
 
 .DEFAULT_GOAL := help
-.PHONY: help run demo build test test-erp test-odoo test-odoo-short test-shop test-server package test-breaks test-clients test-desk simulate simulate-api bench bench-growth bench-stock bench-odoo dist chaos bench-faults lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
+.PHONY: help run demo build docs test test-erp test-odoo test-odoo-short test-shop test-server package test-breaks test-clients test-desk simulate simulate-api bench bench-growth bench-stock bench-odoo dist chaos bench-faults lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -23,6 +24,12 @@ demo: ## start a shop, the service and an ERP, to follow an order by hand (needs
 build: ## build the service without running it
 	@sh tests/tools/need-openssl.sh
 	$(CARGO) build --locked
+
+docs: ## build the documentation site into target/site/book, and check its links (installs mdBook and lychee in target/; needs Python 3, npm)
+	@CARGO="$(CARGO)" sh tests/tools/need-mdbook.sh
+	python3 -B docs/site/collect.py $(TARGET)/site $(TARGET)/tools/mermaid/mermaid.min.js
+	PATH="$(TARGET)/tools/bin:$$PATH" mdbook build $(TARGET)/site
+	PATH="$(TARGET)/tools/bin:$$PATH" lychee --offline --include-fragments --no-progress --exclude-path 404.html '$(TARGET)/site/book/**/*.html'
 
 test: ## run the tests and a short chaos run (installs PostgreSQL, PgBouncer, pgloader, nginx, Python 3; MATRIX=1: the full run, as in CI)
 	@sh tests/tools/need-openssl.sh
@@ -65,7 +72,7 @@ chaos: ## run the chaos tests and write docs/chaos-report.md (options: MINUTES=3
 	@sh tests/tools/need-bench.sh all
 	@sh tests/tools/need-python.sh
 	$(CARGO) build --locked --release --bin order-service
-	TEST_PROGRAM=$(abspath $(or $(CARGO_TARGET_DIR),target))/release/order-service \
+	TEST_PROGRAM=$(abspath $(TARGET))/release/order-service \
 		$(CARGO) test --locked --test chaos -- --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED)) --report docs/chaos-report.md
 
 # The former name of `chaos`.
@@ -92,7 +99,7 @@ test-odoo-short: ## book an invoice, a credit note and a payout in Odoo 19, with
 	@[ -n "$(ODOO_ADDRESS)" ] || sh tests/tools/need-odoo.sh $(PACKAGE)
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test e2e -- odoo::invoicing::lost_responses::
 
-test-shop: ## run the end-to-end tests from Vendure to Tryton (needs Node.js 20, Python 3.11)
+test-shop: ## run the end-to-end tests from Vendure to Tryton and to the sample ERP (needs Node.js 20, Python 3.11)
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-tryton.sh
 	@sh tests/tools/need-shop.sh
