@@ -117,17 +117,18 @@ on_postgres! {
         shop.save().await;
         shop.expect_books("17.80 8120/0% EX | 17.80", &[]);
 
-        // The VAT number is in a checkout field that the connector does not know.
+        // The VAT number is in a checkout field that the connector does not know. An issue about the
+        // shop names that field, and stays until an operator closes it.
         shop.begin_tax_free_order("PT");
         shop.set_company("Exemplo Lda", "_billing_eu_vat", PORTUGUESE_VAT_NUMBER);
         shop.order_and_ship(MUG.at_rate(0), 1).await;
-        shop.expect_books("17.80 draft 8400/untaxed | 17.80", &["invoicing_incomplete"]);
+        shop.expect_books("17.80 draft 8400/untaxed | 17.80", &["checkout_field_unread", "invoicing_incomplete"]);
         shop.expect_advice(&["goes to PT free of tax, and has no VAT number"]).await;
 
         shop.tenant.change("res.partner", "name = 'Exemplo Lda'", &json!({"vat": PORTUGUESE_VAT_NUMBER}));
         shop.set_tax_of_rows(TAX_EU);
         shop.settle().await;
-        shop.expect_books("17.80 8125/0% EU D | 17.80", &[]);
+        shop.expect_books("17.80 8125/0% EU D | 17.80", &["checkout_field_unread"]);
         shop.expect_agreement();
     }
 
