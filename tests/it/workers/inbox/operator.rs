@@ -100,7 +100,7 @@ on_either_database! {
             found.push(codes(&world).len());
         }
         assert_eq!(found, [0, 1, 1, 1]);
-        assert!(text(&world).contains("1001 refunds"));
+        assert!(text(&world).contains("refunds (1001 in all)"));
     }
 
     async fn every_entry_is_on_exactly_one_page(world: World) {
