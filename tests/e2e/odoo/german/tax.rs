@@ -117,8 +117,8 @@ on_postgres! {
         shop.save().await;
         shop.expect_books("17.80 8120/0% EX | 17.80", &[]);
 
-        // The VAT number is in a checkout field that the connector does not know. An issue about the
-        // shop names that field, and stays until an operator closes it.
+        // The VAT number is in a checkout field that the connector does not know. An issue names
+        // that field, and stays until an operator closes it.
         shop.begin_tax_free_order("PT");
         shop.set_company("Exemplo Lda", "_billing_eu_vat", PORTUGUESE_VAT_NUMBER);
         shop.order_and_ship(MUG.at_rate(0), 1).await;
@@ -129,6 +129,7 @@ on_postgres! {
         shop.set_tax_of_rows(TAX_EU);
         shop.settle().await;
         shop.expect_books("17.80 8125/0% EU D | 17.80", &["checkout_field_unread"]);
+        shop.resolve(&json!({"outcome": "done", "reason": "The number is entered in Odoo."})).await;
         shop.expect_agreement();
     }
 
