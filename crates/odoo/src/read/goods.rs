@@ -56,7 +56,7 @@ pub(super) struct LineDetails {
 /// The transfers of a sale. Besides delivery orders, these are returns and internal moves.
 pub(super) struct Transfers<'a> {
     sale: &'a Json,
-    /// The delivery orders that have left.
+    /// The delivery orders that have left, in the order in which they were made.
     shipped: Vec<&'a Json>,
     /// The returns that have arrived, oldest first.
     returned: Vec<&'a Json>,
@@ -71,7 +71,11 @@ impl<'a> Transfers<'a> {
         let transfers = records(sale, "picking_ids");
         let done = transfers.iter().filter(|one| state(one) == "done");
 
-        let shipped: Vec<&Json> = done.clone().filter(|one| goes_to_customer(one)).collect();
+        // Odoo lists a backorder first. If both leave in the same second, no date shows that the
+        // backorder is the one that finishes the order.
+        let mut shipped: Vec<&Json> = done.clone().filter(|one| goes_to_customer(one)).collect();
+        shipped.sort_by_key(|one| id(one, &["id"]));
+
         let mut returned: Vec<&Json> = done.filter(|one| is_return(one)).collect();
         returned.sort_by_key(|one| (timestamp(one, "date_done"), id(one, &["id"])));
 
@@ -338,4 +342,28 @@ fn shipment(transfer: &Json) -> Option<SaleShipment> {
         tracking_url: transfer.text("carrier_tracking_url").map(str::to_owned),
         shipped_at: timestamp(transfer, "date_done"),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::Transfers;
+
+    #[test]
+    fn a_backorder_follows_the_delivery_that_has_left_in_the_same_second() {
+        let delivery = |id: u32| {
+            json!({
+                "id": id, "name": format!("WH/OUT/{id}"), "state": "done",
+                "date_done": "2026-12-17 09:00:00", "location_dest_id": {"usage": "customer"},
+            })
+        };
+        let sale = json!({"picking_ids": [delivery(8), delivery(7)]});
+        let sale = model::json::parse_response(&sale.to_string()).expect("it is JSON");
+
+        let shipments = Transfers::of(&sale).shipments();
+
+        let numbers: Vec<&str> = shipments.iter().map(|one| one.number.as_str()).collect();
+        assert_eq!(numbers, ["WH/OUT/7", "WH/OUT/8"]);
+    }
 }
