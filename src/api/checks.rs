@@ -163,6 +163,9 @@ fn example() -> Value {
             "notBookedYet": [],
             "unassigned": [],
             "lostInvoices": [],
+            "shippedBefore": [
+                {"saleLine": "57", "lineId": "1", "sku": "MUG", "name": "Mug", "qty": "2", "isKit": false},
+            ],
             "differences": [{"kind": "net_sale", "shop": "39.9", "erp": "35.91"}],
         },
         "links": {"self": format!("{ORDER_PATH}/check"), "order": ORDER_PATH},

@@ -432,7 +432,8 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         C::ShipmentMissing => (
             "The ERP had shipped {value}, and no longer shows that, as after a restore from a \
              backup.",
-            "Do not send those goods again. Mark them as shipped on the delivery in the ERP.",
+            "Do not send those goods again. Mark them as shipped on the delivery in the ERP. If \
+             staff have corrected a shipment because those goods never left, accept the difference.",
         ),
         C::DeliveryDiffers => (
             "The shop and the ERP disagree about whether the order may ship.",

@@ -7,7 +7,7 @@
 use rust_decimal::Decimal;
 
 use crate::ledger::{Books, Ledger, Stop};
-use crate::sale::{Dispatch, Sale};
+use crate::sale::{Dispatch, Sale, Unreported};
 
 mod attribution;
 mod documents;
@@ -15,6 +15,7 @@ mod goods;
 mod money;
 mod net_paid;
 mod result;
+mod shipped;
 mod tax;
 #[cfg(test)]
 mod tests;
@@ -23,7 +24,7 @@ pub use attribution::{CustomerOrder, attribute};
 pub use net_paid::{RecordedPayment, outgoing_left_to_staff};
 pub use result::{
     AttributedMoney, ComparedLine, ComparedPayment, ComparedTax, Comparison, Difference,
-    DifferenceKind, Figure, NotBookedYet,
+    DifferenceKind, Figure, NotBookedYet, ShippedBefore,
 };
 
 use goods::GoodsComparison;
@@ -39,8 +40,8 @@ pub struct ComparisonContext<'a> {
     pub payouts: &'a [String],
     /// The sale's unassigned bookings that [count for this order](attribute).
     pub attributed: &'a [AttributedMoney],
-    /// The previous comparison. It remembers what the service has booked, and which invoices were
-    /// posted.
+    /// The previous comparison. It remembers what the service has booked, which invoices were
+    /// posted, and what has shipped.
     pub last: Option<&'a Comparison>,
 }
 
@@ -54,11 +55,17 @@ pub fn compare(ledger: &Ledger, sale: &Sale, context: &ComparisonContext<'_>) ->
     let mut comparison = Comparison::remembering(ledger, context.last);
     comparison.lines = goods.compared_lines();
 
+    let mut losses = Vec::new();
+    if goods.has_all_movements() && !sale.lacks(Unreported::Lines) {
+        losses = shipped::losses(sale, context.last);
+        comparison.shipped_before = shipped::to_remember(sale, &losses);
+    }
+
     if is_only_order_cancelled(ledger, sale) {
         comparison.add_status(DifferenceKind::ActiveSale);
 
         // The goods differ for that same reason, and are not listed. A lost shipment has another.
-        let mut lost = goods.differences();
+        let mut lost = goods.differences(&losses);
         lost.retain(|difference| difference.kind == DifferenceKind::LostShipment);
         comparison.differences.extend(lost);
     } else {
@@ -68,7 +75,7 @@ pub fn compare(ledger: &Ledger, sale: &Sale, context: &ComparisonContext<'_>) ->
         if ledger.has_outstanding_return() {
             comparison.add_status(DifferenceKind::OutstandingReturn);
         }
-        comparison.differences.extend(goods.differences());
+        comparison.differences.extend(goods.differences(&losses));
     }
 
     if let Some(books) = &sale.books {

@@ -1,12 +1,10 @@
 //! Compares the goods of an order with those of its sale, line by line and in the order's units.
 
-use std::collections::BTreeMap;
-
 use rust_decimal::Decimal;
 
-use super::{ComparedLine, Difference, DifferenceKind};
+use super::shipped::Loss;
+use super::{ComparedLine, Difference, DifferenceKind, ShippedBefore};
 use crate::ledger::{Goods, Ledger};
-use crate::money;
 use crate::order::OrderLine;
 use crate::sale::{MatchedLine, QUANTITY_DIGITS, Sale, SaleLine, Unreported};
 use crate::shipment::Shipment;
@@ -157,11 +155,11 @@ impl<'a> GoodsComparison<'a> {
         compared
     }
 
-    /// All differences in goods.
-    pub(super) fn differences(&self) -> Vec<Difference> {
+    /// All differences in goods. `losses` are those that the ERP's own earlier figures show.
+    pub(super) fn differences(&self, losses: &[Loss<'_>]) -> Vec<Difference> {
         let mut differences = Vec::new();
 
-        // Once the ERP has lost a shipment of a line, its other quantities of that line mean
+        // Once the ERP has lost ordered pieces of a line, its other quantities of that line mean
         // nothing.
         let mut intact_lines = Vec::new();
         for line in &self.lines {
@@ -170,7 +168,9 @@ impl<'a> GoodsComparison<'a> {
                 None => intact_lines.push(line),
             }
         }
-        differences.extend(self.lost_pieces_of_removed_lines());
+        for loss in losses {
+            add_loss(&mut differences, self.difference_for(loss));
+        }
         if differences.is_empty()
             && let Some(lost) = self.lost_shipment_without_items()
         {
@@ -199,7 +199,7 @@ impl<'a> GoodsComparison<'a> {
     /// Whether the sale accounts for all goods, in both directions. Without its returns, a piece
     /// that was sent again would look like an excess. Such an ERP also need not have every
     /// shipment, because a warehouse may report those through the API.
-    fn has_all_movements(&self) -> bool {
+    pub(super) fn has_all_movements(&self) -> bool {
         self.sale.returns.is_some()
     }
 
@@ -251,73 +251,26 @@ impl<'a> GoodsComparison<'a> {
         Decimal::new(1, QUANTITY_DIGITS) * Decimal::from(self.ledger.shipments().len())
     }
 
-    /// The differences for lines that the shop has removed, and of which the ERP has shipped less
-    /// than the ledger has recorded.
-    ///
-    /// A book has shipped, the ERP loses that parcel, and the shop takes the book off the order.
-    /// Both sides now have no book, but the customer has one.
-    fn lost_pieces_of_removed_lines(&self) -> Vec<Difference> {
-        if !self.has_all_movements() || self.sale.lacks(Unreported::Lines) {
-            return Vec::new();
-        }
+    /// The difference for a loss. It has the order's name and unit, if the order has the line.
+    fn difference_for(&self, loss: &Loss<'_>) -> Difference {
+        let mut name = loss.before.label();
+        let mut quantities = [loss.before.qty, loss.now];
 
-        let mut removed: BTreeMap<&str, Decimal> = BTreeMap::new();
-        for item in self.ledger.shipments().iter().flat_map(|one| &one.items) {
-            if self.ledger.order().line(&item.line_id).is_none() {
-                *removed.entry(item.line_id.as_str()).or_default() += item.qty;
+        let mut lines = self.lines.iter();
+        if let Some(line) = lines.find(|line| line.has_had(loss.before)) {
+            name = line.name();
+            if let Some(sold) = line.sold {
+                quantities = quantities.map(|qty| sold.in_unit_of(line.ordered, qty));
             }
         }
 
-        let mut differences = Vec::new();
-        for (line_id, shipped) in removed {
-            let Some(shipped_by_erp) = self.most_shipped_of_removed_line(line_id) else {
-                continue;
-            };
-            if shipped - shipped_by_erp <= self.rounding_of_shipments() {
-                continue;
-            }
-
-            let sold = self.sold_line(line_id);
-            let name = sold.and_then(|sold| sold.name.as_deref().or(sold.sku.as_deref()));
-            differences.push(Difference::between(
-                DifferenceKind::LostShipment,
-                name.or(Some(line_id)),
-                shipped,
-                shipped_by_erp,
-            ));
+        // A sum of components would be read as a number of kits.
+        if loss.before.is_kit {
+            return lost_without_figures(name);
         }
 
-        differences
-    }
-
-    /// The most that the ERP can have shipped of a line that the order no longer has. The line's
-    /// unit and SKU have gone with it, so any doubt counts for the ERP. `None` if the sale does not
-    /// tell.
-    fn most_shipped_of_removed_line(&self, line_id: &str) -> Option<Decimal> {
-        let own_line = self.sold_line(line_id);
-        let is_left_out = own_line.is_none() && self.sale.lacks(Unreported::RemovedLines);
-        if is_left_out || own_line.is_some_and(|sold| sold.is_service) {
-            return None;
-        }
-
-        // Any line without an id may be the removed one: an old sale has no ids, and staff may have
-        // entered the lost parcel on a new line.
-        let sold_lines = self.sale.lines.iter().flatten();
-        let without_id = sold_lines.filter(|sold| sold.line_id.is_none());
-
-        // A service counts as shipped, although it is in no parcel. A mere note has no SKU.
-        let mut others = without_id.clone();
-        if own_line.is_none() && others.any(|sold| sold.is_service && sold.sku.is_some()) {
-            return None;
-        }
-
-        let candidates = own_line.into_iter().chain(without_id);
-        money::sum(candidates.map(SaleLine::most_shipped_in_any_unit))
-    }
-
-    fn sold_line(&self, line_id: &str) -> Option<&'a SaleLine> {
-        let mut sold_lines = self.sale.lines.iter().flatten();
-        sold_lines.find(|sold| sold.line_id.as_deref() == Some(line_id))
+        let [before, now] = quantities;
+        Difference::between(DifferenceKind::LostShipment, Some(name), before, now)
     }
 
     /// The difference for a recorded shipment that lists no lines, like those of an order without
@@ -332,12 +285,7 @@ impl<'a> GoodsComparison<'a> {
 
         let shipments = self.ledger.shipments();
         let lost = shipments.iter().find(|one| one.items.is_empty())?;
-        Some(Difference {
-            kind: DifferenceKind::LostShipment,
-            name: Some(lost.external_shipment_id.clone()),
-            shop: None,
-            erp: None,
-        })
+        Some(lost_without_figures(&lost.external_shipment_id))
     }
 
     /// Those of `lines` of which the ERP is going to ship too little.
@@ -415,6 +363,14 @@ impl Line<'_> {
         name.as_deref().or(sku.as_deref()).unwrap_or_default()
     }
 
+    /// Whether the goods that had shipped are this line's.
+    fn has_had(&self, shipped: &ShippedBefore) -> bool {
+        match self.sold {
+            Some(sold) => shipped.may_be(sold),
+            None => shipped.line_id.is_some() && shipped.line_id == self.ordered.line_id,
+        }
+    }
+
     /// Whether a recorded shipment lists this line.
     fn is_in(&self, shipment: &Shipment) -> bool {
         let mut line_ids = shipment.items.iter().map(|item| &item.line_id);
@@ -450,6 +406,27 @@ fn compared_line(line_id: Option<String>, name: &str, ours: Goods, erp: &ErpGood
         shipped: erp.shipped,
         returned: erp.returned,
         open: erp.open,
+    }
+}
+
+fn lost_without_figures(name: &str) -> Difference {
+    Difference {
+        kind: DifferenceKind::LostShipment,
+        name: Some(name.to_owned()),
+        shop: None,
+        erp: None,
+    }
+}
+
+/// Adds a loss to the `known` ones. If those have its line already, the larger figure counts.
+///
+/// Nine mugs have shipped for an order of eight, and the ERP loses that parcel. The ledger misses
+/// eight mugs, and the ERP's own figures miss nine. So nine are lost.
+fn add_loss(known: &mut Vec<Difference>, loss: Difference) {
+    match known.iter_mut().find(|other| other.name == loss.name) {
+        Some(other) if loss.gap() < other.gap() => *other = loss,
+        Some(_) => {}
+        None => known.push(loss),
     }
 }
 

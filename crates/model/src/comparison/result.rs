@@ -38,9 +38,8 @@ token_enum! {
         Payer = "payer",
         /// The money that the ERP has for the order is not net paid.
         NetPaid = "net_paid",
-        /// The ERP lacks a shipment that the service has recorded. The difference names a line, and
-        /// has its shipped quantities. For a shipment that lists no lines, it names the shipment,
-        /// and has no figures.
+        /// The ERP lacks goods that had shipped. The difference names a line, and has its shipped
+        /// quantities. If those are unknown, it names the line or the shipment, and has no figures.
         LostShipment = "lost_shipment",
         /// An invoice that was posted is gone. The difference has its number and its total.
         LostInvoice = "lost_invoice",
@@ -102,6 +101,8 @@ crate::body! {
         unassigned: List<AttributedMoney, 0, MAX_LINES>,
         /// The invoices that were posted, and that the ERP no longer has.
         lost_invoices: List<Document, 0, MAX_LINES>,
+        /// What the ERP has shipped so far, which it must still show at the next check.
+        shipped_before: List<ShippedBefore, 0, MAX_LINES>,
         /// Where the two differ.
         differences: List<Difference, 0, MAX_LINES>,
     }
@@ -132,6 +133,22 @@ crate::body! {
         returned: SignedDecimal<15, 6>,
         /// What the ERP's open deliveries hold. Absent while it has not planned them.
         open: Option<SignedDecimal<15, 6>>,
+    }
+
+    /// The most that the ERP has ever shown as shipped of one of its lines.
+    pub struct ShippedBefore {
+        /// The ERP's id of the line. For a report, the line's place in `lines`.
+        sale_line: Text<0, 255>,
+        /// The `lineId` that the ERP has stored with the line.
+        line_id: Option<Text<1, 64>>,
+        /// The product's code in the ERP.
+        sku: Option<Text<0, 1000>>,
+        /// The product's name in the ERP.
+        name: Option<Text<0, 1000>>,
+        /// The quantity in the ERP's unit, including replacements and pieces that were not ordered.
+        qty: SignedDecimal<15, 6>,
+        /// Whether the product is a kit. The quantity is then the sum of its components.
+        is_kit: bool = false,
     }
 
     /// A payment or a payout that the service has booked in the ERP, or is due to book.
@@ -198,6 +215,7 @@ impl Comparison {
             not_booked_yet: Vec::new(),
             unassigned: Vec::new(),
             lost_invoices: last.map_or_else(Vec::new, |last| last.lost_invoices.clone()),
+            shipped_before: last.map_or_else(Vec::new, |last| last.shipped_before.clone()),
             differences: Vec::new(),
         }
     }

@@ -377,16 +377,37 @@ fn a_recorded_shipment_must_be_in_the_erp() {
         ("ship 5", "open 0", "lost_shipment -5"),
         ("ship 8, cancel", "", "active_sale 0, lost_shipment -8, net_sale 100"),
         ("ship 8", "service", ""),
-        // The shop has since removed the line.
-        ("ship 8, edit 0 1", "open 0, total 20", "lost_shipment -8"),
-        ("ship 8, edit 0 1", "shipment 8, returned 8, total 20", ""),
-        ("ship 8, edit 0 1", "shipment 5, returned 5, open 0, total 20", "lost_shipment -3"),
-        ("ship 8, edit 0 1", "lost, total 20", "lost_shipment -8"),
-        // Nothing proves a loss if the line is left out, has no id, or may have had another unit.
-        ("ship 8, edit 0 1", "omitted, total 20", ""),
-        ("ship 8, edit 0 1", "unnamed, shipment 8, returned 8, total 20", ""),
-        ("ship 8, edit 0 1", "grams 4, shipment 2, returned 2, open 0, total 20", ""),
-        ("ship 8, edit 0 1", "grams 4, shipment 1, returned 1, open 0, total 20", "lost_shipment -4"),
+    ]);
+}
+
+#[test]
+fn goods_that_the_erp_has_shipped_must_not_vanish() {
+    const REMOVED: &str = "ship 8, edit 0 1";
+    #[rustfmt::skip]
+    check(Case::new, &[
+        // The shop has removed the line, after the parcel had left or before.
+        (REMOVED, "shipment 8; open 0, total 20", "lost_shipment -8"),
+        (REMOVED, "shipment 8; lost, total 20", "lost_shipment -8"),
+        ("edit 0 1", "shipment 1; open 0, total 20", "lost_shipment -1"),
+        (REMOVED, "shipment 8; shipment 5, returned 5, open 0, total 20", "lost_shipment -3"),
+        (REMOVED, "shipment 8; shipment 8, returned 8, total 20", ""),
+        // The loss is remembered until staff have entered all of it again.
+        (REMOVED, "shipment 8; lost; no sale; no sections; lost, total 20", "lost_shipment -8"),
+        (REMOVED, "shipment 8; lost; shipment 5; shipment 7, returned 7, open 0, total 20", "lost_shipment -1"),
+        (REMOVED, "shipment 8; lost; shipment 8 number=again, returned 8, total 20", ""),
+        (REMOVED, "shipment 8; lost; unnamed, shipment 8, returned 8, total 20", ""),
+        // The order's unit has gone with its line, and a kit has only the figures of its components.
+        (REMOVED, "grams 4, shipment 2; grams 4, shipment 1, returned 1, open 0, total 20", "lost_shipment -1"),
+        (REMOVED, "kits 8, shipment 16; kits 0, shipment 16, open 0, total 20", ""),
+        (REMOVED, "kits 8, shipment 16; kits 0, shipment 10, open 0, total 20", "lost_shipment 0"),
+        // The ledger has neither a piece beyond the order, nor a replacement.
+        ("ship 8", "shipment 9; ", "lost_shipment -9"),
+        ("ship 8", "shipment 9; ; shipment 8", "lost_shipment -1"),
+        ("ship 8", "shipment 8, returned 1, shipment 1 number=again; shipment 8", "lost_shipment -1"),
+        // Both rules find these, and they are reported once.
+        ("ship 8", "shipment 8; shipment 5", "lost_shipment -3"),
+        ("ship 8", "shipment 8; lost", "lost_shipment -8"),
+        ("ship 8", "kits 8, shipment 16; kits 0", "lost_shipment -8"),
     ]);
 }
 
@@ -410,8 +431,8 @@ fn a_shipment_without_items_is_lost_only_if_the_sale_has_none() {
     let event = LedgerEvent::Shipped(parse(second_part));
     case.ledger = case.ledger.apply(&event).unwrap();
 
-    assert_eq!(case.follow("shipment 5"), "");
     assert_eq!(case.follow(""), "lost_shipment 0");
+    assert_eq!(case.follow("shipment 5"), "");
 }
 
 #[test]

@@ -149,18 +149,6 @@ impl SaleLine {
         self.kits_delivered.or(in_shipments).unwrap_or_default()
     }
 
-    /// The most that can have shipped, in whichever unit the order's line had. For 2 kg that is
-    /// 2000, if the shop may have sold grams. `None` for a kit of which components have shipped.
-    pub(crate) fn most_shipped_in_any_unit(&self) -> Option<Decimal> {
-        if self.is_kit() && !self.shipped.is_empty() {
-            return None;
-        }
-
-        let sizes = self.unit_sizes.values().copied();
-        let largest_size = sizes.fold(Decimal::ONE, Decimal::max);
-        self.shipped_in_erp_unit().checked_mul(largest_size)
-    }
-
     /// Whether the ERP's unit has a known size in the unit of the `ordered` line. Otherwise a
     /// conversion is an estimate, which changes whenever either side changes its quantity.
     #[must_use]

@@ -18,7 +18,7 @@
 //! | `shipment 8` | A shipment of mugs, with the number `s` or the one in `number=` |
 //! | `returned 1`, `open 7`, `kits 2` | The other quantities of the mugs |
 //! | `grams 1000` | The size of the unit of the mugs' line |
-//! | `unnamed`, `lost`, `omitted` | The mugs' line has no id, is gone, or is not reported |
+//! | `unnamed`, `lost` | The mugs' line has no id, or is gone |
 //! | `total 70` | The sale's total. The ERP offers to invoice what its documents lack of that |
 //!
 //! Money is in the journal `card` and on `anna`, unless `in=` or `on=` say otherwise, and is not
@@ -256,10 +256,6 @@ pub(crate) fn sale(facts: &str) -> Sale {
             "grams" => mugs.unit_sizes = [("GRM".to_owned(), fact.figure())].into(),
             "unnamed" => mugs.line_id = None,
             "lost" => has_mugs = false,
-            "omitted" => {
-                has_mugs = false;
-                sale.unreported.push(super::Unreported::RemovedLines);
-            }
 
             "finished" => sale.is_finished = true,
             "quotation" => sale.status = SaleStatus::Quotation,

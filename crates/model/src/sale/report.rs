@@ -49,7 +49,8 @@ crate::body! {
         finished: Option<bool>,
         /// Whether the goods are held back because the order may not ship.
         held: Option<bool>,
-        /// Every product line of the sale, in the order's units.
+        /// Every product line of the sale, in the order's units. A line of which goods have shipped
+        /// stays, even if the order no longer has it.
         lines: Option<List<ReportedLine, 0, MAX_SOLD_LINES>>,
         /// Everything that has left the warehouse, oldest first.
         shipments: Option<List<ReportedShipment, 0, MAX_RECORDS>>,

@@ -13,9 +13,6 @@ pub enum Unreported {
     /// The lines. Any that the sale has are only those that its shipments hold, so the goods are
     /// not compared.
     Lines,
-    /// The lines that the order no longer has. The sale may lack such a line and its shipments,
-    /// although the ERP has both.
-    RemovedLines,
     /// The numbers of the returns. Only the returned quantities are known.
     ReturnNumbers,
     /// Whether tracking data was removed. What a shipment lacks keeps its recorded value.

@@ -33,7 +33,6 @@ pub(super) fn translate(report: &SaleReport, sale: &mut Sale) -> Result<(), Vec<
         lines.retain(|line| line.line_id.is_some() || line.sku.is_some());
         sale.returns = Some(return_numbers(&lines));
         sale.lines = Some(lines);
-        sale.unreported.push(Unreported::RemovedLines);
         sale.unreported.push(Unreported::ReturnNumbers);
     } else {
         sale.lines = lines_in(shipments);
