@@ -8,6 +8,7 @@ use sha2::{Digest, Sha256};
 use super::{Choice, IssueCode, OrderForm};
 use crate::db::Timestamp;
 use crate::money::Currency;
+use crate::store::order::booked_by_hand::ManualLine;
 
 /// The most characters of one parameter. Parameters quote other systems, so they need a limit.
 const MAX_CHARACTERS: usize = 1_000;
@@ -31,6 +32,9 @@ pub struct Params {
     /// Whether a refund was made before the payment, and so moved no money.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub before_payment: bool,
+    /// The lines that a refund names.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lines: Vec<ManualLine>,
     /// What the issue is about: a status, a list of changes, the id of a refund.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,

@@ -285,6 +285,7 @@ pub fn booked_by_closing(issue: &Issue) -> Option<ManualBooking> {
         amount: params.amount.clone(),
         currency: params.currency.clone(),
         paid_at: params.paid_at,
+        lines: params.lines.clone(),
     })
 }
 

@@ -339,19 +339,21 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "The shop has a refund{amount} that waits, because its lines cannot be fetched.",
             "The service keeps trying. If this issue stays, pass the details on to your \
              administrator. Choose Done only if you book the refund in the ERP yourself, and the \
-             customer has got the money.",
+             customer has got the money. Then also take refunded goods that have not shipped off \
+             the delivery.",
         ),
         C::RefundNotSent => (
             "The shop has a refund{amount} that was not sent to the ERP.",
             "Book the refund in the ERP by hand, unless the ERP already has it. Write no credit \
-             note for a part that only returns an overpayment. Choose Done once the customer has \
-             got what is due.",
+             note for a part that only returns an overpayment. Take refunded goods that have not \
+             shipped off the delivery. Choose Done once the customer has got what is due.",
         ),
         C::RefundsUnreadable => (
             "The order's refunds ({value} in all) are not sent to the ERP, because there are too \
              many or one is unreadable.",
             "Book the refunds that the ERP lacks by hand. Write no credit note for a part that \
-             only returns an overpayment. Then choose Done.",
+             only returns an overpayment. Take refunded goods that have not shipped off the \
+             delivery. Then choose Done.",
         ),
         C::RefundsHidden => (
             "The order's refunds cannot be read, because the order is in the shop's trash.",

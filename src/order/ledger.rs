@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 
 use model::ledger::{BookedByHand, Fulfilment, Ledger, RefundEntry, ReversedPayment, StoredLedger};
 use model::order::Order;
+use model::refund::RefundedLine;
 use rust_decimal::Decimal;
 
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::issues::Issue;
 use crate::money::exact;
-use crate::store::order::booked_by_hand::{ManualBooking, ManualKind};
+use crate::store::order::booked_by_hand::{ManualBooking, ManualKind, ManualLine};
 use crate::store::order::{self, FIRST_VERSION, OrderRow};
 use crate::store::payment::{self, Payment};
 use crate::store::refund::{self, Refund, RefundRow};
@@ -251,9 +252,20 @@ fn money_of(booking: &ManualBooking, currency: &str) -> Option<BookedByHand> {
 
     match booking.kind {
         ManualKind::Payment => Some(BookedByHand::Payment { amount, paid_at }),
-        ManualKind::RefundBeforePayment => Some(BookedByHand::RefundBeforePayment(amount)),
-        ManualKind::Refund => Some(BookedByHand::Refund(amount)),
+        ManualKind::Refund | ManualKind::RefundBeforePayment => Some(BookedByHand::Refund {
+            amount,
+            items: booking.lines.iter().filter_map(refunded_line).collect(),
+            is_before_payment: booking.kind == ManualKind::RefundBeforePayment,
+        }),
         // A deleted refund is left out when the refunds are loaded.
         ManualKind::RefundDeletion => None,
     }
+}
+
+fn refunded_line(line: &ManualLine) -> Option<RefundedLine> {
+    Some(RefundedLine {
+        line_id: line.line_id.clone(),
+        qty: exact(&line.qty)?,
+        amount: Some(exact(&line.amount)?),
+    })
 }

@@ -43,6 +43,21 @@ pub struct ManualBooking {
     pub currency: Option<String>,
     /// When the customer paid, for a payment.
     pub paid_at: Option<Timestamp>,
+    /// The lines that a refund names. Empty if the service could not read them, and for a refund
+    /// that version 0.3.0 has left to an operator.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lines: Vec<ManualLine>,
+}
+
+/// What a refund that is left to staff gives back of one line. The figures are exact decimals.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ManualLine {
+    /// The `lineId` of the order's line.
+    pub line_id: String,
+    /// The refunded quantity. Zero if the refund only lowers the price.
+    pub qty: String,
+    /// The refunded amount, including tax.
+    pub amount: String,
 }
 
 impl ManualBooking {

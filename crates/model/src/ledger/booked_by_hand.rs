@@ -4,11 +4,11 @@
 use rust_decimal::Decimal;
 
 use super::Ledger;
-use crate::refund::Refund;
+use crate::refund::{Refund, RefundedLine};
 use crate::time::Timestamp;
 
 /// A payment or a refund of the shop that was booked by hand. Amounts are in the order's currency.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BookedByHand {
     /// The payment that the shop has reported for the order.
     Payment {
@@ -17,16 +17,22 @@ pub enum BookedByHand {
         /// When the customer paid, if the shop has said so.
         paid_at: Option<Timestamp>,
     },
-    /// A refund of this amount that was granted before the payment, and so moved no money.
-    RefundBeforePayment(Decimal),
-    /// Any other refund, of this amount.
-    Refund(Decimal),
+    /// One of the shop's refunds.
+    Refund {
+        /// What is refunded.
+        amount: Decimal,
+        /// The lines that the refund names. Empty if they could not be read.
+        items: Vec<RefundedLine>,
+        /// Whether it was granted before the payment, and so moved no money.
+        is_before_payment: bool,
+    },
 }
 
 impl Ledger {
     /// Adds money that was booked by hand. Nothing is rejected, because the ERP has it already.
     pub fn add_booked_by_hand(&mut self, bookings: impl IntoIterator<Item = BookedByHand>) {
         let paid_before = self.paid;
+        let refunds_before = self.refunds.len();
 
         let mut refunds = Vec::new();
         for booking in bookings {
@@ -34,13 +40,32 @@ impl Ledger {
                 BookedByHand::Payment { amount, paid_at } => {
                     self.add_payment_booked_by_hand(amount, paid_at);
                 }
-                BookedByHand::RefundBeforePayment(amount) => self.add_waived_refund(amount),
-                BookedByHand::Refund(amount) => refunds.push((None, self.refund_of_amount(amount))),
+                BookedByHand::Refund {
+                    amount,
+                    items,
+                    is_before_payment,
+                } => {
+                    let refund = self.refund_booked_by_hand(amount, items);
+                    if is_before_payment {
+                        self.add_waived_refund(refund);
+                    } else {
+                        refunds.push((None, refund));
+                    }
+                }
             }
         }
 
         // These refunds come last, because their split depends on what was paid.
         self.add_refunds_without_split(refunds);
+
+        // Their pieces count like those of any other refund, so an unshipped one no longer ships.
+        for mut entry in self.refunds.split_off(refunds_before) {
+            let items = &mut entry.split.items;
+            items.retain(|item| self.order.line(&item.line_id).is_some());
+
+            self.assign_credited_pieces(&mut entry.split);
+            self.refunds.push(entry);
+        }
 
         // A shop's payment covers the whole order as it was at that time. If the payment does not
         // cover the order now, the order has been raised since.
@@ -98,23 +123,23 @@ impl Ledger {
 
     /// Adds a refund that was booked by hand before the payment. Such a refund moved no money, so
     /// all of it is waived, and none of it is a repayment.
-    fn add_waived_refund(&mut self, amount: Decimal) {
-        let mut entry = self.split_refund(None, self.refund_of_amount(amount));
+    fn add_waived_refund(&mut self, refund: Refund) {
+        let mut entry = self.split_refund(None, refund);
         entry.split.repaid = Decimal::ZERO;
-        entry.split.waived = amount;
+        entry.split.waived = entry.refund.amount;
 
         self.refunds.push(entry);
     }
 
-    /// A refund of which only the amount is known.
-    fn refund_of_amount(&self, amount: Decimal) -> Refund {
+    /// A refund of which only the amount and the lines are known.
+    fn refund_booked_by_hand(&self, amount: Decimal, items: Vec<RefundedLine>) -> Refund {
         Refund {
             order_id: String::new(),
             amount,
             currency: self.order.currency.clone(),
             external_refund_id: None,
             reason: None,
-            items: Vec::new(),
+            items,
             taxes: Vec::new(),
             refunded_at: None,
             returned_via: None,

@@ -255,7 +255,7 @@ impl Ledger {
     /// A customer orders three mugs, receives two and returns one. A refund of one mug is assigned
     /// to the returned mug, so the third mug still ships. Without the return, the refund would be
     /// assigned to the third mug. That is a guess, so the line would be marked as assumed.
-    fn assign_credited_pieces(&self, split: &mut Split) {
+    pub(super) fn assign_credited_pieces(&self, split: &mut Split) {
         for item in &split.items {
             let Some(line) = self.order.line(&item.line_id) else {
                 continue;

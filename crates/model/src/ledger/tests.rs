@@ -335,6 +335,31 @@ fn a_payment_booked_by_hand_counts_beyond_the_total_only_after_an_edit() {
 }
 
 #[test]
+fn the_pieces_of_a_refund_booked_by_hand_count_like_those_of_any_other() {
+    for steps in [
+        "edit 8 1",
+        "pay 100",
+        "pay 100, ship 8",
+        "pay 100, ship 6, return 1",
+        "pay 100, edit 7 1",
+        "pay 100, edit 8 0",
+        "pay 100, edit 0 1",
+    ] {
+        let sent = play(&format!("{steps}, refund 10 mug 1")).unwrap();
+
+        let mut by_hand = play(steps).unwrap();
+        by_hand.add_booked_by_hand([BookedByHand::Refund {
+            amount: 10.into(),
+            items: sent.refunds[0].refund.items.clone(),
+            is_before_payment: by_hand.paid.is_zero(),
+        }]);
+
+        assert_eq!(by_hand.balance(), sent.balance(), "{steps}");
+        assert!(by_hand.goods().eq(sent.goods()), "{steps}");
+    }
+}
+
+#[test]
 fn an_abandoned_order_stays_abandoned() {
     use StateEvent::{Exported, Reopened, Resubmitted, Withdrawn};
     for event in [

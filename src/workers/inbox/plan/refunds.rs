@@ -12,7 +12,9 @@ use serde_json::{Value, json};
 use super::{InboxAction, InboxCommand, InboxPlanner, OurOrder, refund_taxes};
 use crate::db::{self, Timestamp};
 use crate::issues::{Issue, IssueCode, IssueState, OrderForm, refund_subject};
-use crate::store::order::booked_by_hand::{ManualBooking, ManualKind, subject_of_deletion};
+use crate::store::order::booked_by_hand::{
+    ManualBooking, ManualKind, ManualLine, subject_of_deletion,
+};
 
 /// The most refunds of one order that are sent.
 const MAX_REFUNDS: usize = 20;
@@ -566,9 +568,9 @@ impl<'a> InboxPlanner<'a> {
         body
     }
 
-    /// An issue about one refund. If the refund is readable, the issue stores its amount and
-    /// whether it came before the payment. The ledger needs both if an operator books the refund by
-    /// hand.
+    /// An issue about one refund. If the refund is readable, the issue stores its amount, its lines
+    /// and whether it came before the payment. The ledger needs those if an operator books the refund
+    /// by hand.
     fn refund_issue(
         &self,
         code: IssueCode,
@@ -588,6 +590,14 @@ impl<'a> InboxPlanner<'a> {
             None => true,
         };
         issue.params.before_payment = ours.ledger.paid().is_zero() && precedes_shop_payment;
+
+        for line in &refund.lines {
+            issue.params.lines.push(ManualLine {
+                line_id: line.line_id.clone(),
+                qty: line.qty.to_string(),
+                amount: line.amount.to_string(),
+            });
+        }
 
         issue.amount(refund.amount, currency)
     }

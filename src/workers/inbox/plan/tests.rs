@@ -277,6 +277,7 @@ impl InboxFacts {
                 amount: None,
                 currency: None,
                 paid_at: None,
+                lines: Vec::new(),
             });
         })
     }
