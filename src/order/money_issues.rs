@@ -81,9 +81,21 @@ pub fn offering_reversal(issue: Issue, detail: &str, ledger: &Ledger) -> Issue {
     issue.params.choices.insert(0, Choice::new(answer, step));
 
     match Currency::from_code(&ledger.order().currency) {
-        Some(currency) => issue.amount(ledger.balance().net_paid(), currency),
+        Some(currency) => issue.amount(money_at_stake(ledger), currency),
         None => issue,
     }
+}
+
+/// What the customer could take back. Net paid counts a refund as returned until somebody says
+/// otherwise, but the business may still have that money.
+fn money_at_stake(ledger: &Ledger) -> Decimal {
+    let refunds = ledger.refunds().iter();
+    let perhaps_kept: Decimal = refunds
+        .filter(|refund| refund.returned_via() == ReturnedVia::Unknown)
+        .map(RefundEntry::moved)
+        .sum();
+
+    ledger.balance().net_paid() + perhaps_kept
 }
 
 /// Whether a dispute can be the reason for the order's hold.
@@ -101,7 +113,7 @@ pub(super) fn may_be_disputed(ledger: &Ledger) -> bool {
 
     ledger.on_hold()
         && is_stopped_for_money
-        && balance.net_paid() > Decimal::ZERO
+        && money_at_stake(ledger) > Decimal::ZERO
         && !is_refunded_in_shop
 }
 
@@ -153,11 +165,17 @@ fn payment_reversed(ledger: &Ledger, about_goods: &str) -> Option<Issue> {
         return None;
     }
 
-    let issue = issue_about_amount(IssueCode::PaymentReversed, amount, ledger);
+    let mut detail = about_goods.to_owned();
+    if has_returned_money_by_hand(ledger) {
+        detail += " If a refund that was booked by hand only records that reversal, the money is \
+                   counted twice. Do not ask the customer for that part, and choose Done once any \
+                   rest is paid.";
+    }
+    let issue = issue_about_amount(IssueCode::PaymentReversed, amount, ledger).detail(&detail);
 
     let can_be_cancelled = ledger.state().is_active() && ledger.fulfilment() == Fulfilment::Open;
     if can_be_cancelled {
-        return Some(issue.detail(about_goods).choices(&[
+        return Some(issue.choices(&[
             PAYS_AFTER_ALL,
             ("No", "cancel the order"),
             (
@@ -167,7 +185,14 @@ fn payment_reversed(ledger: &Ledger, about_goods: &str) -> Option<Issue> {
         ]));
     }
 
-    Some(issue.detail(about_goods))
+    Some(issue)
+}
+
+/// Whether money counts as returned for a refund that was booked by hand. The service cannot
+/// [ask](may_be_reversals) about such a refund.
+fn has_returned_money_by_hand(ledger: &Ledger) -> bool {
+    let mut refunds = ledger.refunds().iter();
+    refunds.any(|refund| refund.id.is_none() && !refund.moved().is_zero())
 }
 
 /// A question for each refund that may only record a reversal in the shop.

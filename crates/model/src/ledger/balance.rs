@@ -140,7 +140,9 @@ impl Balance {
     #[must_use]
     pub fn payable(&self) -> Option<Decimal> {
         let net_sale = self.ignoring_cancellation().net_sale()?;
-        let unpaid = net_sale + self.unreturned - self.net_paid();
+
+        // An edit can take the net sale below zero. Money that has gone back twice is still owed.
+        let unpaid = net_sale.max(Decimal::ZERO) + self.unreturned - self.net_paid();
 
         Some(unpaid.max(Decimal::ZERO))
     }

@@ -111,7 +111,7 @@ impl Ledger {
 mod tests {
     use super::*;
     use crate::ledger::tests::play;
-    use crate::ledger::{PaymentStatus, Stop};
+    use crate::ledger::{Balance, PaymentStatus, Stop};
 
     #[test]
     fn net_paid_follows_the_money_and_the_net_sale_the_credits() {
@@ -203,6 +203,21 @@ mod tests {
             let actual = (ledger.stop(), ledger.payment_status());
             assert_eq!(actual, (stop, status), "{steps}");
         }
+    }
+
+    #[test]
+    fn money_that_has_gone_back_twice_can_be_paid_although_the_net_sale_is_below_zero() {
+        let balance = Balance {
+            total: Some(34.into()),
+            paid: 70.into(),
+            reversed: 10.into(),
+            refunded: 70.into(),
+            repaid: 26.into(),
+            is_cancelled: true,
+            ..Balance::default()
+        };
+
+        assert_eq!(balance.payable(), Some(10.into()));
     }
 
     #[test]
