@@ -97,6 +97,9 @@ fn follow_text(world: &mut World, issue: &Issue) {
         }
         code if is_by_hand(code) => enter_by_hand(world, issue),
         IssueCode::PaidNotRefunded => refund(world, amount),
+        IssueCode::PaymentReversed if issue.text().contains("counted twice") => {
+            collect_unless_counted_twice(world, issue, amount);
+        }
         IssueCode::PaymentDue | IssueCode::PaymentReversed => world.record_transfer(amount),
         IssueCode::PaymentInDoubt => world.in_shop(Webhook::Once, |shop, _| shop.reopen()),
         IssueCode::GoodsStopped if issue.subject == Stop::OnHold.as_str() => {
@@ -132,6 +135,22 @@ fn follow_text(world: &mut World, issue: &Issue) {
         IssueCode::InvoicingIncomplete => sale_of(world).invoice(),
         IssueCode::PayoutStopped => clear_payout(world),
         _ => {}
+    }
+}
+
+/// Collects `amount`, less what the refunds that were booked by hand have left to a chargeback.
+/// Closes the issue if that leaves nothing.
+fn collect_unless_counted_twice(world: &mut World, issue: &Issue, amount: i64) {
+    let ledger = &world.service.ledger;
+    let counted_twice: i64 = (world.shop.refunds.iter())
+        .filter(|refund| ledger.refund(&refund.tick.to_string()).is_none())
+        .map(|refund| refund.unreturned)
+        .sum();
+
+    if amount > counted_twice {
+        world.record_transfer(amount - counted_twice);
+    } else {
+        world.service.close(issue);
     }
 }
 

@@ -443,6 +443,9 @@ impl Service {
     pub fn close(&mut self, issue: &Issue) {
         self.mark_as_closed(issue);
 
+        if let Some(event) = decision::chosen_by_closing(issue, &self.ledger) {
+            self.apply(&event).unwrap();
+        }
         if let Some(booking) = booked_by_closing(issue) {
             count_booked_by_hand(&mut self.ledger, std::slice::from_ref(&booking));
 

@@ -193,10 +193,7 @@ fn differences(world: &World) -> Vec<Difference> {
         found.extend(those_that_apply([
             (money::differs(world, sale), Difference::NetPaid),
             (tax::differs(shop, sale), Difference::Tax),
-            (
-                goods::is_shipment_lost(shop, sale),
-                Difference::LostShipment,
-            ),
+            (sale.lost_pieces() != [0, 0], Difference::LostShipment),
             (sale.lacks_lost_invoice(), Difference::LostInvoice),
         ]));
 
@@ -237,7 +234,12 @@ fn shop_to_judge(world: &World) -> Cow<'_, Shop> {
     let net_sale = match &world.sale {
         Some(sale) if !sale.is_cancelled && is_out_of_date => shop.total(),
         Some(sale) if !sale.is_cancelled || shop.is_active() || goods::has_any(sale) => {
-            sale.net_as_sent().max(0)
+            let waiting_change = if is_out_of_date {
+                shop.total() - sale.price_as_sent()
+            } else {
+                0
+            };
+            (sale.net_as_sent() + waiting_change).max(0)
         }
         _ => 0,
     };

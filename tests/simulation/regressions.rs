@@ -729,3 +729,121 @@ fn a_payment_that_staff_enter_twice_does_not_hide_their_payout() {
     };
     assert_properties_hold(setup, &steps);
 }
+
+#[test]
+fn a_lost_parcel_is_reported_although_its_pieces_were_not_ordered() {
+    use Event::{RestoreBackup, ShipPiece};
+
+    let setup = Setup {
+        ordered: [1, 1],
+        has_clerk: false,
+        ..BY_CARD
+    };
+    let extra_book = [
+        Event::EditInErp(ErpEdit::ShipExtra(1)),
+        RestoreBackup(1),
+        ShipAll,
+    ];
+    let removed_mug = [
+        Step::plain(Edit(0, -1)),
+        Step {
+            erp_lags: true,
+            ..Step::plain(ShipPiece(0))
+        },
+        Step::plain(RestoreBackup(2)),
+        Step::plain(ShipPiece(1)),
+    ];
+
+    for steps in [&extra_book.map(Step::plain)[..], &removed_mug] {
+        let sequence = Sequence {
+            setup,
+            steps: steps.to_vec(),
+        };
+        let (world, verdict) = play(&sequence, None);
+
+        assert_eq!(verdict, Ok(()), "\n{sequence}{world}");
+        assert!(world.service.issues.has_open(&[IssueCode::ShipmentMissing]));
+    }
+}
+
+/// The edit does not reach the cancelled order, so the last refund exceeds the total that the
+/// service knows.
+#[test]
+fn a_piece_does_not_ship_if_its_refund_was_booked_by_hand() {
+    let steps = [
+        Step::plain(RefundPiece(0)),
+        with(Edit(0, 2), Webhook::Lost),
+        Step::plain(CancelAtDesk),
+        Step::plain(RefundPiece(0)),
+        Step::plain(Event::RefundAmount(20)),
+        Step::plain(RefundPiece(0)),
+        Step::plain(Reopen),
+    ];
+
+    for erp_amends in [true, false] {
+        let setup = Setup {
+            method: Method::CashOnDelivery,
+            ordered: [3, 0],
+            erp_amends,
+            ..BY_CARD
+        };
+        assert_properties_hold(setup, &steps);
+    }
+}
+
+#[test]
+fn a_second_dispute_is_reported_although_a_manual_refund_seems_to_leave_no_money() {
+    const DISPUTE: Event = Event::Chargeback(10, Dispute::OnHold);
+
+    let setup = Setup {
+        ordered: [1, 1],
+        has_clerk: false,
+        ..BY_CARD
+    };
+    let refund = Event::RefundByHand(EVERYTHING, ManualReturn::NotAtAll);
+    let events = [DISPUTE, Event::WinDispute, Edit(0, 2), refund, DISPUTE];
+
+    let world = world_after(setup, &events);
+    assert!(world.service.issues.has_open(&[IssueCode::GoodsStopped]));
+}
+
+#[test]
+fn the_erp_may_cancel_a_shipped_sale_that_is_fully_refunded_at_its_new_price() {
+    let setup = Setup {
+        ordered: [1, 1],
+        erp_amends: false,
+        ..BY_CARD
+    };
+    let events = [
+        Event::Chargeback(10, Dispute::OnHold),
+        ShipAll,
+        CancelInErp,
+        Event::ChangePrice(1, -3),
+        Event::RefundByHand(EVERYTHING, ManualReturn::NotAtAll),
+        Reopen,
+    ];
+    world_after(setup, &events);
+}
+
+/// The customer has paid 70 and charged 10 back. The refund of 70 is too high for the reduced order,
+/// so the clerk books it by hand, and returns 60.
+#[test]
+fn nobody_collects_a_chargeback_that_a_refund_booked_by_hand_includes() {
+    let setup = Setup {
+        ordered: [2, 2],
+        ..BY_CARD
+    };
+    let refund = Event::RefundByHand(EVERYTHING, ManualReturn::NotAtAll);
+    let sequence = Sequence {
+        setup,
+        steps: vec![
+            Step::plain(Event::ChangePrice(0, 2)),
+            Step::plain(Event::Chargeback(10, Dispute::Recorded)),
+            with(refund, Webhook::Lost),
+            Step::plain(Edit(1, -2)),
+        ],
+    };
+
+    let (world, verdict) = play(&sequence, None);
+    assert_eq!((verdict, world.shop.cash), (Ok(()), 0), "\n{world}");
+}

@@ -171,7 +171,9 @@ impl World {
 
         self.shop.cash += amount;
         self.transfers.push(Movement { name, amount });
-        self.service.apply(&event).unwrap();
+        if let Err(rejection) = self.service.apply(&event) {
+            panic!("the desk rejects a transfer of {amount}: {rejection:?}\n{self}");
+        }
     }
 
     /// Does nothing if the event happens elsewhere.

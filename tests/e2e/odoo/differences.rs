@@ -4,7 +4,8 @@
 use serde_json::{Value, json};
 
 use super::shop::{Article, BOOK, MUG, Shop};
-use support::world::{World, on_postgres};
+use support::woocommerce::CHANNEL;
+use support::world::{TENANT, World, on_postgres};
 
 const LINE: &str = "sale.order.line";
 
@@ -32,6 +33,28 @@ impl Shop<'_> {
 
     async fn change_in_odoo(&self, model: &str, condition: &str, values: Value) {
         self.tenant.change(model, condition, &values);
+        self.settle().await;
+    }
+
+    /// The shop refunds a mug while its key may not send refunds. An operator then chooses Done.
+    async fn book_refund_of_mug_by_hand(&mut self) {
+        let grant = |scopes: &str| {
+            format!("UPDATE api_keys SET scopes = '{scopes}' WHERE client_id = '{CHANNEL}'")
+        };
+        let database = self.world.database();
+
+        database.execute(&grant("orders:write"));
+        self.refund("12.90", &[(MUG, 1)]).await;
+        database.execute(&grant("orders:write,payments:write"));
+
+        let query = "SELECT issue_id FROM issues WHERE state = 'open' AND code = 'refund_not_sent'";
+        let issues = self.world.rows(query);
+        let issue_id = issues[0]["issue_id"].as_str().expect("it is text");
+
+        let operator = self.world.caller(TENANT, issue_id, &["operations:manage"]);
+        let done = json!({"outcome": "done", "reason": "Booked by hand."});
+        let path = format!("/v1/issues/{issue_id}/resolve");
+        operator.post(&path, issue_id, &done).await.expect(200);
         self.settle().await;
     }
 }
@@ -217,5 +240,42 @@ on_postgres! {
         shop.expect_agreement();
         assert_eq!(shop.tenant.odoo.lines("round(amount_total_signed, 2)", "account_move"), ["16.41", "81.89", "-2.00"]);
         assert_eq!(world.count("order_checks WHERE verdict = 'agrees' AND comparison LIKE '%00002%'"), 2);
+    }
+
+    async fn a_refund_that_was_booked_by_hand_keeps_its_mug_from_shipping(world: World) {
+        let mut shop = Shop::open(&world);
+
+        // The operator has forgotten the delivery, and then takes the mug off the sale.
+        shop.buy(&[(MUG, 3)]).await;
+        shop.book_refund_of_mug_by_hand().await;
+        shop.expect_issue("excess_delivery", "1 of 'MUG-01'");
+        // Odoo 17 goes back to the list price when a quantity changes.
+        shop.change_in_odoo(LINE, "product_uom_qty = 3", json!({"product_uom_qty": 2, "price_unit": 12.9})).await;
+        shop.expect_agreement();
+        shop.ship(2).await;
+        assert_eq!(shop.close_books().await, "30.70");
+
+        // The next amendment takes the mug off the delivery, and leaves its credit note to staff.
+        shop.buy(&[(MUG, 3)]).await;
+        shop.book_refund_of_mug_by_hand().await;
+        shop.move_to("Hof 2").await;
+        shop.expect("sale 43.60 2", &["net_sale_differs"]);
+    }
+
+    async fn a_restore_that_loses_a_parcel_of_unordered_goods_is_reported(world: World) {
+        let mut shop = Shop::open(&world);
+        shop.buy(&[(MUG, 1)]).await;
+        shop.tenant.odoo.back_up();
+
+        // The warehouse ships two mugs, and after the restore it marks only one as shipped.
+        shop.ship(2).await;
+        shop.expect_issue("excess_delivery", "1 of 'MUG-01'");
+        shop.tenant.odoo.restore();
+        shop.tenant.reconcile_with(&["--fix"]);
+        shop.settle().await;
+        shop.expect_issue("shipment_missing", "2 of 'MUG-01'");
+
+        shop.ship(1).await;
+        shop.expect_issue("shipment_missing", "1 of 'MUG-01'");
     }
 }

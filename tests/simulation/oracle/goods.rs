@@ -96,14 +96,6 @@ pub fn are_too_early(shop: &Shop, sale: &ErpSale) -> bool {
     (has_to_wait(shop) && is_leaving) || has_left_unpaid
 }
 
-/// Whether a restore has lost a shipment of ordered pieces.
-pub fn is_shipment_lost(shop: &Shop, sale: &ErpSale) -> bool {
-    let lost = sale.lost_pieces();
-    PRODUCTS
-        .iter()
-        .any(|&product| lost[product] > 0 && sale.shipped(product) < shop.ordered[product])
-}
-
 /// Whether a refund names a product of which a piece has left at some time.
 pub fn is_shipped_line_refunded(shop: &Shop, sale: &ErpSale) -> bool {
     PRODUCTS.iter().any(|&product| {
