@@ -396,9 +396,13 @@ impl Ledger {
             self.awaits_payment = false;
         }
 
-        // An operator has accepted one underpayment. That decision does not cover a later one.
+        // An operator has accepted one underpayment. That decision does not cover a later one, so
+        // the accepted amount falls with the unpaid amount.
         if is_paid {
             self.accepted_unpaid = None;
+        }
+        if let (Some(accepted), Some(unpaid)) = (self.accepted_unpaid, self.balance().unpaid()) {
+            self.accepted_unpaid = Some(accepted.min(unpaid));
         }
     }
 

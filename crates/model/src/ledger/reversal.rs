@@ -91,14 +91,6 @@ impl Ledger {
             return Err(LedgerRejection::ReversalTooHigh(reversible));
         }
 
-        // An order of 100 may ship after a deposit of 30. If the deposit is reversed, the goods
-        // wait for those 30, and not for the 70 that they did not wait for before.
-        let before = self.balance();
-        let was_never_paid_in_full = !before.is_paid() && !self.was_paid_in_full;
-        if was_never_paid_in_full && self.reversals.is_empty() {
-            self.accepted_unpaid = before.unpaid();
-        }
-
         self.reversals.push(ReversalEntry {
             payment_id: payment.id.clone(),
             reversal: reversal.clone(),
@@ -190,9 +182,14 @@ mod tests {
             ("pay 100, reverse 100, accept", None, S::Unpaid),
             ("pay 100, reverse 30, accept, reverse 10", WAITS, S::PaymentDue),
             ("pay 100, refund 30, via 30 none", None, S::RefundDue),
-            // The goods did not wait for the rest of a deposit.
+            // An operator's decision covers no more than has been unpaid ever since.
+            ("pay 100, reverse 30, accept, pay 20, reverse 10", WAITS, S::PaymentDue),
+            ("pay 100, reverse 30, accept, edit 6 1, reverse 10", WAITS, S::PaymentDue),
+            // After the reversal of a deposit, only an operator lets the goods ship unpaid.
             ("pay 30, reverse 30", WAITS, S::PaymentDue),
-            ("pay 30, reverse 30, pay 30", None, S::PartlyPaid),
+            ("pay 30, reverse 30, edit 1 1", WAITS, S::PaymentDue),
+            ("pay 30, reverse 30, pay 30", WAITS, S::PaymentDue),
+            ("pay 30, reverse 30, pay 30, accept", None, S::PartlyPaid),
             // The order was raised while its payment waited in an issue.
             ("edit 11 1, pay 100 in full", Some(Stop::Underpaid), S::PaymentDue),
             ("edit 11 1, pay 100", None, S::PartlyPaid),
