@@ -57,6 +57,7 @@ impl Ledger {
 
         // These refunds come last, because their split depends on what was paid.
         self.add_refunds_without_split(refunds);
+        self.limit_credits_to_total(refunds_before);
 
         // Their pieces count like those of any other refund, so an unshipped one no longer ships.
         for mut entry in self.refunds.split_off(refunds_before) {
@@ -72,6 +73,23 @@ impl Ledger {
         let has_added_payment = self.paid != paid_before;
         if has_added_payment && !self.balance().is_paid() {
             self.was_paid_in_full = true;
+        }
+    }
+
+    /// Turns the credit of the refunds from position `first` on into a repayment, as far as it
+    /// exceeds a paid order's total.
+    ///
+    /// A customer pays 100 and charges 20 back. The order is reduced to 80, and a refund of 100 is
+    /// booked by hand. It credits only 80, because credit notes must not exceed the invoices.
+    fn limit_credits_to_total(&mut self, first: usize) {
+        let balance = self.balance();
+        let Some(total) = balance.total else {
+            return;
+        };
+        let mut excess = (balance.credited() - total).min(balance.overpaid());
+
+        for entry in self.refunds[first..].iter_mut().rev() {
+            excess -= entry.turn_credit_into_repayment(excess, &self.order);
         }
     }
 

@@ -157,7 +157,7 @@ impl RefundEntry {
     }
 
     /// Turns up to `limit` of the credit into a repayment. Returns the amount that was turned.
-    fn turn_credit_into_repayment(&mut self, limit: Decimal, order: &Order) -> Decimal {
+    pub(super) fn turn_credit_into_repayment(&mut self, limit: Decimal, order: &Order) -> Decimal {
         let repayment = limit.min(self.credited());
         if repayment <= Decimal::ZERO {
             return Decimal::ZERO;

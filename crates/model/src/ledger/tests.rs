@@ -360,6 +360,19 @@ fn the_pieces_of_a_refund_booked_by_hand_count_like_those_of_any_other() {
 }
 
 #[test]
+fn a_refund_booked_by_hand_credits_no_more_than_the_total() {
+    let mut ledger = play("pay 100, reverse 20, edit 6 1").unwrap();
+    ledger.add_booked_by_hand([BookedByHand::Refund {
+        amount: 100.into(),
+        items: Vec::new(),
+        is_before_payment: false,
+    }]);
+
+    assert_eq!(ledger.balance().credited(), 80.into());
+    assert_eq!(ledger.payment_due(), Some(20.into()));
+}
+
+#[test]
 fn an_abandoned_order_stays_abandoned() {
     use StateEvent::{Exported, Reopened, Resubmitted, Withdrawn};
     for event in [
