@@ -12,7 +12,7 @@ use crate::erp::books::{Id, Journal, Memo};
 use crate::erp::{ErpSale, Movement, whole};
 use crate::generator::{Link, ManualReturn, PRODUCTS, Product, Webhook};
 use crate::shop::{NAMES, Status};
-use crate::snapshot::PAYMENT_NAME;
+use crate::snapshot::{PAYMENT_NAME, name_of_payout};
 use crate::tax::Tax;
 use crate::world::World;
 
@@ -93,6 +93,7 @@ fn follow_text(world: &mut World, issue: &Issue) {
         }
         IssueCode::RefundNotSent => {
             return_money_of_refund(world, issue);
+            leave_payout_to_staff(world, issue);
             enter_by_hand(world, issue);
         }
         code if is_by_hand(code) => enter_by_hand(world, issue),
@@ -344,6 +345,21 @@ fn return_money_of_refund(world: &mut World, issue: &Issue) {
             refund.paid_out += amount;
             refund.by_hand = Some(ManualReturn::Bank);
             world.shop.cash -= amount;
+        }
+    }
+}
+
+/// Notes that staff are to book the payout of the refund that the issue is about. They do that with
+/// their next bank statement, as with any payout that the service does not book.
+fn leave_payout_to_staff(world: &mut World, issue: &Issue) {
+    let Some(sale) = &mut world.sale else {
+        return;
+    };
+
+    for refund in &world.shop.refunds {
+        let id = refund.tick.to_string();
+        if refund_subject("", "1", &id) == issue.subject {
+            sale.past.left_to_staff.push(name_of_payout(&id));
         }
     }
 }

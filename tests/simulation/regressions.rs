@@ -847,3 +847,39 @@ fn nobody_collects_a_chargeback_that_a_refund_booked_by_hand_includes() {
     let (world, verdict) = play(&sequence, None);
     assert_eq!((verdict, world.shop.cash), (Ok(()), 0), "\n{world}");
 }
+
+/// The refund is too high for the reduced order, so it waits for the clerk. Until then, the payment
+/// of 10 looks like a deposit.
+#[test]
+fn goods_wait_after_a_chargeback_although_a_refund_lowers_what_is_unpaid() {
+    let setup = Setup {
+        method: Method::Transfer,
+        ordered: [1, 1],
+        ..BY_CARD
+    };
+    let steps = [
+        with(Event::RefundAmount(30), Webhook::Lost),
+        Step::plain(Edit(1, -1)),
+        Step::plain(Edit(0, 2)),
+        Step::plain(Event::Pay),
+        Step::plain(Event::Chargeback(EVERYTHING, Dispute::Recorded)),
+    ];
+    assert_properties_hold(setup, &steps);
+}
+
+#[test]
+fn a_refund_booked_by_hand_after_a_chargeback_credits_no_more_than_the_sale() {
+    let setup = Setup {
+        ordered: [1, 1],
+        erp_amends: false,
+        ..BY_CARD
+    };
+    let refund = Event::RefundByHand(EVERYTHING, ManualReturn::NotAtAll);
+    let steps = [
+        Step::plain(Event::Chargeback(10, Dispute::OnHold)),
+        with(refund, Webhook::Lost),
+        with(Reopen, Webhook::Lost),
+        Step::plain(Edit(0, -1)),
+    ];
+    assert_properties_hold(setup, &steps);
+}
