@@ -51,7 +51,7 @@ pub(super) fn missing(
 
     // A refund that may have moved no money comes last. If it took a booking that is meant for one
     // of ours, that one would be paid out twice.
-    refunds.sort_by_key(|refund| refund.returned_via() == ReturnedVia::Unknown);
+    refunds.sort_by_key(|refund| may_have_moved_no_money(refund, ledger));
 
     // But a booking of exactly 30 is for the refund of 30, and not partly for staff's refund of 20.
     refunds.sort_by_key(|refund| !has_booking_of_same_amount(refund, ledger, money));
@@ -114,6 +114,15 @@ pub(super) fn missing(
     }
 
     missing
+}
+
+/// Whether nobody has confirmed that the refund's money went back. A refund that was booked by hand
+/// may only record a reversal, and the service cannot ask about such a refund.
+fn may_have_moved_no_money(refund: &RefundEntry, ledger: &Ledger) -> bool {
+    let is_booked_by_hand = refund.id.is_none();
+    let may_record_reversal = is_booked_by_hand && !ledger.reversals().is_empty();
+
+    refund.returned_via() == ReturnedVia::Unknown || may_record_reversal
 }
 
 /// The obstacle of a refund whose `unpaid` part the service would pay out, if it knew that the money

@@ -76,11 +76,11 @@ impl Ledger {
         }
     }
 
-    /// Turns the credit of the refunds from position `first` on into a repayment, as far as it
-    /// exceeds a paid order's total.
+    /// Turns credit that exceeds a paid order's total into a repayment. Only the refunds that were
+    /// booked by hand are changed. They begin at position `first`.
     ///
     /// A customer pays 100 and charges 20 back. The order is reduced to 80, and a refund of 100 is
-    /// booked by hand. It credits only 80, because credit notes must not exceed the invoices.
+    /// booked by hand. That refund credits 80, because credit notes must not exceed the invoices.
     fn limit_credits_to_total(&mut self, first: usize) {
         let balance = self.balance();
         let Some(total) = balance.total else {
