@@ -883,3 +883,42 @@ fn a_refund_booked_by_hand_after_a_chargeback_credits_no_more_than_the_sale() {
     ];
     assert_properties_hold(setup, &steps);
 }
+
+/// The refund of 3 is booked by hand, and moves no money. Staff's booking of 9 is for the refund of
+/// 10, so the service has to pay out 1, and not 4.
+#[test]
+fn a_refund_that_only_records_a_chargeback_takes_no_share_of_a_payout_by_staff() {
+    let setup = Setup {
+        ordered: [2, 0],
+        invoice: Some(InvoiceWhen::Shipped),
+        ..BY_CARD
+    };
+    let too_little = Event::BookMoney(Direction::Outgoing, Link::Unnamed, Accuracy::WrongAmount);
+    let steps = [
+        Step::plain(Event::RefundByHand(10, ManualReturn::Dashboard)),
+        Step::plain(Event::Chargeback(10, Dispute::OnHold)),
+        Step::plain(RefundPiece(0)),
+        with(
+            Event::RefundByHand(3, ManualReturn::NotAtAll),
+            Webhook::Late,
+        ),
+        Step::plain(Edit(0, -1)),
+        Step::plain(too_little),
+    ];
+    assert_properties_hold(setup, &steps);
+}
+
+#[test]
+fn a_refunded_piece_does_not_ship_although_a_later_discount_has_the_same_amount() {
+    let setup = Setup {
+        ordered: [2, 0],
+        ..BY_CARD
+    };
+    let steps = [
+        Step::plain(Event::ChangePrice(0, -3)),
+        with(RefundPiece(0), Webhook::Lost),
+        with(Event::Discount(Discount::NegativeFee), Webhook::Late),
+        Step::plain(Event::ChangePrice(0, 2)),
+    ];
+    assert_properties_hold(setup, &steps);
+}

@@ -84,6 +84,7 @@ impl InboxPlanner<'_> {
             if current.on_hold {
                 self.begin_hold_if_due(ours);
             }
+            self.send_refunds_before_edit(ours, refunds);
             self.plan_edit(ours);
         } else {
             self.keep_issues(CHANGE_ISSUES);

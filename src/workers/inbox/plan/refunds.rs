@@ -5,6 +5,7 @@
 
 use connector::shop::{ShopRefund, Stage};
 use model::ledger::OrderState;
+use model::order::Order;
 use model::refund::ReturnedVia;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
@@ -448,6 +449,38 @@ impl<'a> InboxPlanner<'a> {
         (not_sent - booked_by_hand).max(Decimal::ZERO)
     }
 
+    /// Sends the refunds that the shop has made before an edit which is still to be applied.
+    ///
+    /// A mug is refunded at its price of 7. The shop then changes that price, and grants a discount
+    /// of 7. One snapshot brings all three changes. If the edit came first, the refund would seem to
+    /// return the discount, and the mug would ship.
+    pub(super) fn send_refunds_before_edit(&mut self, ours: &OurOrder, refunds: &PendingRefunds) {
+        // Without a payment, a refund cannot be mistaken for a repayment.
+        if ours.ledger.paid().is_zero() {
+            return;
+        }
+        let Ok(edited) = &self.facts.current.order else {
+            return;
+        };
+
+        // Refunds keep their sequence, so the older ones go along.
+        let mut ready = refunds.ready.iter();
+        let Some(last) = ready.rposition(|one| has_old_price(one, ours.ledger.order(), edited))
+        else {
+            return;
+        };
+        let before_edit = &refunds.ready[..=last];
+
+        let sum: Decimal = before_edit.iter().map(|refund| refund.amount).sum();
+        if sum > ours.ledger.refundable() {
+            return;
+        }
+
+        for refund in before_edit {
+            self.send_refund(ours, refund);
+        }
+    }
+
     /// Sends the refunds that are ready, unless the order's payment or an edit is still waiting.
     pub(super) fn send_ready_refunds(&mut self, ours: &OurOrder, refunds: &PendingRefunds) {
         // A refund must not overtake its payment. Both follow once the ERP has accepted the order.
@@ -610,4 +643,16 @@ impl<'a> InboxPlanner<'a> {
             refund_id,
         )
     }
+}
+
+/// Whether a refund pays for pieces at their price in the `old` order, and the `edited` order has
+/// another price for them.
+fn has_old_price(refund: &ShopRefund, old: &Order, edited: &Order) -> bool {
+    refund.lines.iter().any(|refunded| {
+        let price_in = |order: &Order| order.price_of(order.line(&refunded.line_id)?, refunded.qty);
+
+        refunded.qty > Decimal::ZERO
+            && price_in(old) == Some(refunded.amount)
+            && price_in(edited).is_some_and(|price| price != refunded.amount)
+    })
 }
