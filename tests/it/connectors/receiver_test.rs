@@ -101,7 +101,7 @@ async fn each_rule_fails_a_receiver_that_breaks_it() {
 
 #[tokio::test]
 async fn what_a_connection_has_not_opted_into_is_not_tested() {
-    let receiver = SampleReceiver::start(Sample::ErpOfVersion0_3);
+    let receiver = SampleReceiver::start(Sample::MinimalErp);
     let url = format!("http://{}/orders", receiver.address());
 
     let findings = findings(&url, r#"{"unknownOutcome":"hold"}"#, &[]).await;
@@ -170,6 +170,17 @@ fn assert_prints(database: &Database, options: &str, code: i32, texts: &[&str]) 
 }
 
 #[test]
+fn the_frozen_sample_passes_every_rule() {
+    let database = Database::migrated(Dialect::Sqlite);
+    issue_api_key(&database, TENANT, "web", &["orders:write"]);
+    let receiver = SampleReceiver::start(Sample::FrozenErp);
+    connect(&database, receiver.address());
+
+    let summary = format!("{} passed, 0 failed, 0 not tested.", RULES.len());
+    assert_prints(&database, "--yes", 0, &[&summary]);
+}
+
+#[test]
 fn the_command_passes_the_sample_with_an_integrators_own_order() {
     let database = Database::migrated(Dialect::Sqlite);
     issue_api_key(&database, TENANT, "web", &["orders:write"]);
@@ -196,9 +207,9 @@ fn the_command_passes_the_sample_with_an_integrators_own_order() {
     assert_eq!(products, [json!({"sku": "TEA"})]);
     assert_eq!(database.count("orders") + database.count("outbox"), 0);
 
-    // This receiver is from before reports, so the connection promises too much.
-    let old_receiver = SampleReceiver::start(Sample::ErpOfVersion0_3);
-    connect(&database, old_receiver.address());
+    // This receiver reports no sales, so the connection promises too much.
+    let minimal_receiver = SampleReceiver::start(Sample::MinimalErp);
+    connect(&database, minimal_receiver.address());
     let evidence = [
         "FAILED      report",
         "Guide: docs/guides/webhooks.md#step-3-report-the-sale",

@@ -1,8 +1,7 @@
 //! The sample receivers, behind a running service.
 //!
-//! The one of version 0.3.0 still works, with the connection that it had then.
-//! `receivers/erp_receiver_0_3.py` is that file as it was published. Integrators have copied it, so
-//! it must never change.
+//! The files `receivers/frozen_*.py` are the samples as version 0.4.0 has published them.
+//! Integrators have copied them, so they must keep working, and must never change.
 
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use support::http::send;
 use support::process;
 use support::samples::{SECRET, Sample, SampleReceiver};
 use support::wait::eventually;
-use support::world::{TENANT, World, prove_with};
+use support::world::{TENANT, World, issue_api_key, prove_with};
 
 const SETTINGS: &[(&str, &str)] = &[
     ("ORDERS_SECRET_ACME", SECRET),
@@ -21,20 +20,32 @@ const SETTINGS: &[(&str, &str)] = &[
     ("ORDERS_RELAY", "on"),
 ];
 
-fn connect(world: &World, receiver: &SampleReceiver, options: &str) {
-    let command = format!(
-        "erp set --tenant {TENANT} --kind webhook --url http://{}/orders --secret-env ORDERS_SECRET_ACME {options}",
-        receiver.address()
-    );
+fn run(world: &World, command: &str) {
     let arguments: Vec<&str> = command.split_whitespace().collect();
     let output = process::run(world.database().url(), &arguments, SETTINGS);
     assert!(output.status.success(), "{output:?}");
 }
 
-fn connect_as_version_0_3(world: &World, receiver: &SampleReceiver) {
+fn connect(world: &World, receiver: &SampleReceiver, options: &str) {
+    let command = format!(
+        "erp set --tenant {TENANT} --kind webhook --url http://{}/orders --secret-env ORDERS_SECRET_ACME {options}",
+        receiver.address()
+    );
+    run(world, &command);
+}
+
+fn connect_shop(world: &World, receiver: &SampleReceiver) {
+    let command = format!(
+        "shop notify --tenant {TENANT} --channel web --kind webhook --url http://{}/orders --secret-env ORDERS_SECRET_ACME --unknown-outcome resend",
+        receiver.address()
+    );
+    run(world, &command);
+}
+
+fn connect_without_accepts(world: &World, receiver: &SampleReceiver) {
     connect(world, receiver, "");
 
-    // Version 0.3.0 has stored exactly this for the command in its guide.
+    // Stored options may say nothing about accepted types or reports.
     world
         .database()
         .execute(r#"UPDATE connections SET options = '{"unknownOutcome":"lookup"}'"#);
@@ -55,11 +66,11 @@ async fn until_delivered(world: &World) {
 }
 
 #[test]
-fn the_receiver_of_version_0_3_gets_its_messages_and_no_others() {
+fn a_minimal_receiver_gets_its_messages_and_no_others() {
     prove_with(Dialect::Sqlite, SETTINGS, |world| async move {
-        let receiver = SampleReceiver::start(Sample::ErpOfVersion0_3);
+        let receiver = SampleReceiver::start(Sample::MinimalErp);
         let shop = world.caller(TENANT, "web", &["orders:write", "payments:write"]);
-        connect_as_version_0_3(&world, &receiver);
+        connect_without_accepts(&world, &receiver);
 
         let created = shop.post("/v1/orders", "order", &mugs(3)).await;
         let order_id = created.expect(201).json()["orderId"].clone();
@@ -144,5 +155,46 @@ fn the_sample_books_a_refund_after_an_amendment_that_it_has_rejected() {
             [json!({"sku": "MUG", "qty": "0"})]
         );
         assert_eq!(world.count("issues WHERE code = 'change_rejected'"), 1);
+    });
+}
+
+#[test]
+fn the_frozen_samples_take_a_parcel_from_the_erp_to_the_shop() {
+    prove_with(Dialect::Sqlite, SETTINGS, |world| async move {
+        let erp = SampleReceiver::start(Sample::FrozenErp);
+        let shop = SampleReceiver::start(Sample::FrozenShop);
+        let client = world.caller(TENANT, "web", &["orders:write"]);
+        let erp_key = issue_api_key(world.database(), TENANT, "erp", &["checks:write"]);
+        connect(
+            &world,
+            &erp,
+            "--unknown-outcome resend --accepts all --reports-sales",
+        );
+        connect_shop(&world, &shop);
+
+        client
+            .post("/v1/orders", "order", &mugs(3))
+            .await
+            .expect(201);
+        until_delivered(&world).await;
+
+        let ship = ["ship", "web/1", "--tracking-number", "JD0146"];
+        let output = erp.staff(&ship, world.address(), &erp_key);
+        assert!(
+            output.status.success() && output.stderr.is_empty(),
+            "{output:?}"
+        );
+
+        let in_shop = shop.database();
+        eventually(Duration::from_mins(3), "a parcel in the shop", async || {
+            (in_shop.count("parcels") > 0).then_some(())
+        })
+        .await;
+        assert_eq!(
+            in_shop.rows(
+                "SELECT fulfilment, tracking_number FROM orders JOIN parcels USING (reference)"
+            ),
+            [json!({"fulfilment": "shipped", "tracking_number": "JD0146"})]
+        );
     });
 }

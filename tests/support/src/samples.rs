@@ -26,12 +26,16 @@ const START_LIMIT: Duration = Duration::from_mins(3);
 pub enum Sample {
     /// The small ERP.
     Erp,
-    /// The ERP's receiver as version 0.3.0 has published it.
-    ErpOfVersion0_3,
+    /// The small ERP as version 0.4.0 has published it.
+    FrozenErp,
+    /// An ERP that only creates documents. It follows no change, and reports no sale.
+    MinimalErp,
     /// Copies of the small ERP with one mistake each, at `/<rule of erp test>/orders`.
     BrokenErps,
     /// The shop's receiver.
     Shop,
+    /// The shop's receiver as version 0.4.0 has published it.
+    FrozenShop,
 }
 
 /// A running sample. It is killed when dropped.
@@ -60,9 +64,9 @@ impl SampleReceiver {
     pub fn start_again(&mut self) {
         let port = self.address.port().to_string();
         let arguments = match self.sample {
-            Sample::Erp => vec!["serve", port.as_str()],
-            Sample::ErpOfVersion0_3 => vec![port.as_str(), DATABASE],
-            Sample::BrokenErps | Sample::Shop => vec![port.as_str()],
+            Sample::Erp | Sample::FrozenErp => vec!["serve", port.as_str()],
+            Sample::MinimalErp => vec![port.as_str(), DATABASE],
+            Sample::BrokenErps | Sample::Shop | Sample::FrozenShop => vec![port.as_str()],
         };
         let log = File::create(self.home.path().join("log")).expect("the directory is ours");
 
@@ -121,8 +125,12 @@ impl SampleReceiver {
     fn python(&self) -> Command {
         let (script, secret_name) = match self.sample {
             Sample::Erp => ("docs/clients/erp_receiver.py", "ORDERS_SECRET_ERP"),
-            Sample::ErpOfVersion0_3 => (
-                "tests/it/connectors/receivers/erp_receiver_0_3.py",
+            Sample::FrozenErp => (
+                "tests/it/connectors/receivers/frozen_erp_receiver.py",
+                "ORDERS_SECRET_ERP",
+            ),
+            Sample::MinimalErp => (
+                "tests/it/connectors/receivers/minimal_receiver.py",
                 "ORDERS_SECRET_ACME",
             ),
             Sample::BrokenErps => (
@@ -130,6 +138,10 @@ impl SampleReceiver {
                 "ORDERS_SECRET_ERP",
             ),
             Sample::Shop => ("docs/clients/shop_receiver.py", "ORDERS_SECRET_SHOP"),
+            Sample::FrozenShop => (
+                "tests/it/connectors/receivers/frozen_shop_receiver.py",
+                "ORDERS_SECRET_SHOP",
+            ),
         };
 
         let mut python = Command::new("python3");

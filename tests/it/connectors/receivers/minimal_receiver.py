@@ -1,7 +1,7 @@
-"""An example webhook receiver for an ERP without a connector. It verifies the signature, and creates
-each document once, however often a message is delivered. Replace `make` with your ERP's code.
+"""The least that an ERP's receiver can do. It verifies the signature, and creates each document once, however
+often a message is delivered. It follows no change of an order, and reports no sale.
 
-    ORDERS_SECRET_ACME=... python3 erp_receiver.py 8090 erp.db
+    ORDERS_SECRET_ACME=... python3 minimal_receiver.py 8090 erp.db
 """
 
 import base64
