@@ -40,7 +40,7 @@ struct Installation {
 }
 
 #[test]
-#[ignore = "needs the binary of version 0.3.0 in PREVIOUS_RELEASE; see docs/testing.md"]
+#[ignore = "needs the binary of version 0.4.0 in PREVIOUS_RELEASE; see docs/testing.md"]
 fn an_upgrade_raises_no_issue_and_books_nothing() {
     let old = PathBuf::from(variable("PREVIOUS_RELEASE").expect("PREVIOUS_RELEASE names a binary"));
     let new = process::binary();
@@ -93,11 +93,16 @@ fn an_upgrade_raises_no_issue_and_books_nothing() {
         let odoo = &shop.tenant.odoo;
         assert_eq!(odoo.database.count("res_partner"), contacts);
         assert_eq!(odoo.lines("state", &shop.documents_table()), ["posted"; 2]);
+
+        // The old version would misread the upgraded database.
+        let refusal = process::run_with(&old, installation.database.url(), &["migrate"], &[]);
+        let printed = String::from_utf8_lossy(&refusal.stderr);
+        assert!(!refusal.status.success(), "{refusal:?}");
+        assert!(printed.contains("unknown migrations"), "{printed}");
     });
 }
 
-/// Most of these the new version would treat differently. Shipping has one product for all rates, and
-/// no tax is chosen for exports.
+/// The orders that the old version books.
 fn orders() -> Vec<Order> {
     let mut orders = Vec::from(
         [
@@ -156,8 +161,8 @@ impl Installation {
             ("ORDERS_RELAY", "on"),
             ("ORDERS_ERP_TIMEOUT", "4m"),
             ("ORDERS_LEASE", "10m"),
-            // The orders have a fixed date. Version 0.3.0 knows only this name of the key retention.
-            ("ORDERS_KEY_MEMORY", "36500d"),
+            // The orders have a fixed date.
+            ("ORDERS_KEY_RETENTION", "36500d"),
         ];
         settings.extend(shop.tenant.process_settings());
         settings.extend(&FAST[3..]);

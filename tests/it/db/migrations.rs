@@ -60,7 +60,7 @@ fn record_migration(database: &Database, version: &str) {
 
 /// A database that lists only the migrations that version 0.2.0 had.
 fn too_old(dialect: Dialect) -> Database {
-    let database = Saved::V0_2.load(dialect);
+    let database = Saved::UnsplitRefunds.load(dialect);
     database.execute("DELETE FROM __diesel_schema_migrations WHERE version > '20270102007703'");
     database
 }
@@ -123,7 +123,7 @@ fn back_up(database: &Database, home: &TempDir) -> String {
 #[test]
 fn a_database_of_version_0_3_0_has_the_baseline_already() {
     for dialect in DIALECTS {
-        let database = Saved::V0_3.load(dialect);
+        let database = Saved::CurrentRows.load(dialect);
         let before = database.everything();
 
         let applied = migrate(&config(database.url(), &[]).database).expect("it is accepted");
@@ -151,7 +151,7 @@ fn version_0_3_0_finds_its_first_migration_pending_and_cannot_apply_it() {
     const FIRST_MIGRATION: &str = "__diesel_schema_migrations WHERE version = '20261130000001'";
 
     for dialect in DIALECTS {
-        assert_eq!(Saved::V0_3.load(dialect).count(FIRST_MIGRATION), 1);
+        assert_eq!(Saved::CurrentRows.load(dialect).count(FIRST_MIGRATION), 1);
 
         let upgraded = Saved::ALL.map(|saved| saved.upgraded(dialect).0);
         for database in upgraded.iter().chain([&Database::migrated(dialect)]) {
@@ -164,7 +164,7 @@ fn version_0_3_0_finds_its_first_migration_pending_and_cannot_apply_it() {
 #[test]
 fn all_data_of_an_upgraded_database_can_be_deleted() {
     for dialect in DIALECTS {
-        let (database, _) = Saved::V0_3.upgraded(dialect);
+        let (database, _) = Saved::CurrentRows.upgraded(dialect);
         run(&database, "migrate delete-all-data --yes", &[], 0);
         let only_table = ("__diesel_schema_migrations".to_owned(), Vec::new());
         assert_eq!(database.everything(), [only_table].into());
@@ -204,7 +204,7 @@ fn a_database_of_a_newer_version_is_refused_untouched() {
 #[test]
 fn an_unknown_migration_is_refused_whatever_its_date() {
     for dialect in DIALECTS {
-        let database = Saved::V0_3.load(dialect);
+        let database = Saved::CurrentRows.load(dialect);
         record_migration(&database, "20261217000003");
         record_migration(&database, "20990101000000compatible");
         let printed = run(&database, "migrate", &[], 1);
@@ -286,7 +286,7 @@ fn a_database_of_a_newer_version_can_be_replaced_with_a_backup() {
 fn a_backup_of_version_0_3_0_is_restored_and_served() {
     for dialect in DIALECTS {
         // On PostgreSQL, loading the saved dump is the restore.
-        let saved = Saved::V0_3.load(dialect);
+        let saved = Saved::CurrentRows.load(dialect);
         let orders = saved.count("orders");
         let (database, command, _home) = match dialect {
             Dialect::Postgres => (saved, "restored".to_owned(), None),
@@ -313,7 +313,7 @@ fn a_backup_of_version_0_3_0_is_restored_and_served() {
 
 #[test]
 fn a_half_restored_dump_of_version_0_3_0_is_refused_untouched() {
-    let dump = include_str!("upgrade/v0_3/postgres.sql");
+    let dump = include_str!("upgrade/current_rows/postgres.sql");
     let (tables_and_rows, _constraints) = dump
         .split_once("\nALTER TABLE ONLY ")
         .expect("a dump ends with the constraints");

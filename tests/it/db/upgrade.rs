@@ -1,37 +1,39 @@
-//! Upgrades: the databases that earlier versions wrote (see `upgrade/README.md`) are replayed and
-//! delivered by this version. The tests of a single version here are those of 0.1.
+//! Upgrades: this version replays and delivers what the saved databases of version 0.4.0 hold.
+//! `upgrade/README.md` describes them. The tests here apply to all of them.
 
-use order_service::db::{Db, migrate};
-use order_service::issues::dead_letters;
+use std::collections::BTreeSet;
+
+use order_service::db::migrate;
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use support::database::{Database, Dialect};
-use support::erp::FakeErp;
 use support::http::{Caller, send};
 use support::process::Process;
-use support::relay::{ManualRelay, make_due_on};
 use support::settings::config;
-use support::smtp::FakeSmtp;
 
+mod current_rows;
+mod oldest_rows;
 mod to_postgres;
-pub mod v0_2;
-pub mod v0_3;
+mod unsplit_refunds;
 
 pub const DIALECTS: [Dialect; 2] = [Dialect::Sqlite, Dialect::Postgres];
 
-/// The version that wrote a saved database. Version 0.3.0 has since migrated the older two.
+/// A saved database of version 0.4.0, named after what it holds.
 #[derive(Clone, Copy, Debug)]
 pub enum Saved {
-    V0_1,
-    V0_2,
-    V0_3,
+    /// Rows of the oldest shapes that are still read, with messages in every state.
+    OldestRows,
+    /// Refunds that were stored without their split into a credit and a repayment.
+    UnsplitRefunds,
+    /// What version 0.4.0 writes itself, and money that was booked by hand.
+    CurrentRows,
 }
 
 impl Saved {
-    pub const ALL: [Saved; 3] = [Saved::V0_1, Saved::V0_2, Saved::V0_3];
+    pub const ALL: [Saved; 3] = [Saved::OldestRows, Saved::UnsplitRefunds, Saved::CurrentRows];
 
-    /// Loads the database as version 0.3.0 left it.
+    /// Loads the database as version 0.4.0 left it.
     pub fn load(self, dialect: Dialect) -> Database {
         let database = Database::empty(dialect);
         database.execute(&self.read(dialect, "sql"));
@@ -58,9 +60,9 @@ impl Saved {
 
     fn read(self, dialect: Dialect, extension: &str) -> String {
         let directory = match self {
-            Saved::V0_1 => "v0_1",
-            Saved::V0_2 => "v0_2",
-            Saved::V0_3 => "v0_3",
+            Saved::OldestRows => "oldest_rows",
+            Saved::UnsplitRefunds => "unsplit_refunds",
+            Saved::CurrentRows => "current_rows",
         };
         let name = match dialect {
             Dialect::Sqlite => "sqlite",
@@ -73,6 +75,10 @@ impl Saved {
 
 fn text(value: &Value) -> &str {
     value.as_str().expect("a string")
+}
+
+fn list(value: &Value) -> &[Value] {
+    value.as_array().expect("a list")
 }
 
 /// A caller with the recorded API key of a tenant.
@@ -92,7 +98,7 @@ async fn stored_responses_replay_byte_for_byte() {
 }
 
 #[tokio::test]
-async fn every_order_has_the_balance_that_version_0_3_0_returned() {
+async fn every_order_has_the_balance_that_version_0_4_0_returned() {
     for saved in Saved::ALL {
         for dialect in DIALECTS {
             let (database, recording) = saved.upgraded(dialect);
@@ -101,9 +107,9 @@ async fn every_order_has_the_balance_that_version_0_3_0_returned() {
     }
 }
 
-/// Version 0.3.0 read the money that was booked by hand from the closed issues.
+/// An operator books money by hand by closing an issue, and a closed issue can expire.
 #[tokio::test]
-async fn the_balances_no_longer_depend_on_closed_issues() {
+async fn the_balances_do_not_depend_on_closed_issues() {
     for saved in Saved::ALL {
         for dialect in DIALECTS {
             let (database, recording) = saved.upgraded(dialect);
@@ -113,7 +119,7 @@ async fn the_balances_no_longer_depend_on_closed_issues() {
     }
 }
 
-/// Expects every order to have the balance that version 0.3.0 returned for it.
+/// Expects every order to have the balance that version 0.4.0 returned for it.
 async fn assert_balances(saved: Saved, database: &Database, recording: &Value) {
     let dialect = database.dialect();
     let balances: Vec<Value> = serde_json::from_str(&saved.read(dialect, "balances.json"))
@@ -124,14 +130,7 @@ async fn assert_balances(saved: Saved, database: &Database, recording: &Value) {
     for expected in &balances {
         let caller = caller_of(text(&expected["tenant"]), &service, recording);
         let path = format!("/v1/orders/{}", text(&expected["orderId"]));
-        let mut order = caller.get(&path).await.expect(200).json();
-
-        // Version 0.3.0 lacked these fields. Net paid follows from those that it had.
-        let balance = order["balance"].as_object_mut().expect("an object");
-        assert!(balance.remove("netPaid").is_some());
-        for name in ["reversed", "unreturned"] {
-            assert_eq!(balance.remove(name), Some(json!("0")));
-        }
+        let order = caller.get(&path).await.expect(200).json();
 
         assert_eq!(
             order["balance"], expected["balance"],
@@ -141,51 +140,90 @@ async fn assert_balances(saved: Saved, database: &Database, recording: &Value) {
     }
 }
 
-#[tokio::test]
-async fn open_issues_keep_their_ids_and_codes() {
-    let issues = |page: &Value| -> Vec<Value> {
-        let lists = page
-            .as_object()
-            .expect("an object")
-            .values()
-            .filter_map(Value::as_array);
-        lists
-            .flatten()
-            .map(|issue| json!([issue["deliveryId"], issue["operationId"], issue["code"]]))
-            .collect()
-    };
-    // The issues of version 0.1 had no codes. `workers/inbox/upgrade.rs` checks them.
-    for saved in [Saved::V0_2, Saved::V0_3] {
+#[test]
+fn the_migrations_neither_open_nor_close_an_issue() {
+    let issues = "SELECT issue_id, code, subject, state FROM issues ORDER BY 1";
+
+    for saved in Saved::ALL {
         for dialect in DIALECTS {
-            let (database, recording) = saved.upgraded(dialect);
-            let service = Process::serve(database.url(), &[]);
-            let operator = caller_of("acme", &service, &recording);
-            let page = operator
-                .get("/v1/issues?limit=100")
-                .await
-                .expect(200)
-                .json();
-            assert_eq!(
-                issues(&page),
-                issues(&recording["stuck"]["acme"]),
-                "{saved:?}, {dialect:?}"
-            );
+            let before = saved.load(dialect).rows(issues);
+            assert!(before.iter().any(|issue| issue["state"] == "closed"));
+
+            let (database, _) = saved.upgraded(dialect);
+            assert_eq!(database.rows(issues), before, "{saved:?}, {dialect:?}");
         }
     }
 }
 
-/// The recorded commands. One whose route has been renamed since is there for both of its paths.
+#[tokio::test]
+async fn open_issues_keep_their_ids_and_codes() {
+    for saved in Saved::ALL {
+        for dialect in DIALECTS {
+            let (database, recording) = saved.upgraded(dialect);
+            let service = Process::serve(database.url(), &[]);
+
+            for (tenant, recorded) in recording["issues"].as_object().expect("an object") {
+                let operator = caller_of(tenant, &service, &recording);
+                let page = operator.get("/v1/issues?limit=100").await.expect(200);
+                assert_eq!(
+                    open_issues(&page.json()),
+                    open_issues(recorded),
+                    "{saved:?}, {dialect:?}, {tenant}"
+                );
+            }
+        }
+    }
+}
+
+/// The id and the code of each entry of a page of issues.
+fn open_issues(page: &Value) -> BTreeSet<(String, String)> {
+    let mut issues = BTreeSet::new();
+
+    for (entries, id) in [("stuck", "operationId"), ("deliveries", "deliveryId")] {
+        for entry in list(&page[entries]) {
+            issues.insert((text(&entry[id]).to_owned(), text(&entry["code"]).to_owned()));
+        }
+    }
+    issues
+}
+
+/// A stored value that a migration has failed to rename is an error as soon as its row is read.
+#[tokio::test]
+async fn every_order_and_operation_can_be_read() {
+    let paths = "SELECT tenant_id, '/v1/operations/' || operation_id AS path FROM operations \
+        UNION SELECT tenant_id, '/v1/orders/' || order_id || '/history' FROM orders \
+        UNION SELECT tenant_id, '/v1/orders/' || order_id || '/check' FROM order_checks \
+        UNION SELECT tenant_id, '/v1/connections' FROM connections";
+
+    for saved in Saved::ALL {
+        for dialect in DIALECTS {
+            let (database, recording) = saved.upgraded(dialect);
+            let service = Process::serve(database.url(), &[]);
+
+            for row in database.rows(paths) {
+                let operator = caller_of(text(&row["tenant_id"]), &service, &recording);
+                operator.get(text(&row["path"])).await.expect(200);
+            }
+        }
+    }
+}
+
+/// The recorded commands, as a client sends them today.
 fn recorded_commands(recording: &Value) -> Vec<Value> {
     let mut commands = Vec::new();
 
-    for recorded in recording["requests"].as_array().expect("a list") {
-        commands.push(recorded.clone());
+    for recorded in list(&recording["requests"]) {
+        let path = text(&recorded["path"]);
 
-        if let Some(rest) = text(&recorded["path"]).strip_prefix("/v1/deliveries/") {
-            let mut renamed = recorded.clone();
-            renamed["path"] = json!(format!("/v1/issues/{rest}"));
-            commands.push(renamed);
+        // `PUT /v1/shipments/{shipmentId}` was removed, so its keys cannot be sent again.
+        if recorded["method"] == "PUT" && path.starts_with("/v1/shipments/") {
+            continue;
         }
+
+        // A key that was sent to the former path of this route replays at its only one.
+        let mut command = recorded.clone();
+        command["path"] = json!(path.replace("/v1/deliveries/", "/v1/issues/"));
+        commands.push(command);
     }
     commands
 }
@@ -220,115 +258,4 @@ async fn assert_replays(database: &Database, recording: &Value) {
         );
     }
     assert_eq!(effects(), before);
-}
-
-#[tokio::test]
-async fn each_waiting_message_is_delivered_once() {
-    for dialect in DIALECTS {
-        let (database, _) = Saved::V0_1.upgraded(dialect);
-        let (erp, mail) = (FakeErp::start(), FakeSmtp::start());
-        database.execute(&format!(
-            "UPDATE connections SET url = CASE kind WHEN 'smtp' THEN '{}' ELSE '{}' END; \
-             UPDATE outbox SET next_attempt_at = '2000-01-01 00:00:00' WHERE state = 'leased'",
-            mail.url(),
-            erp.url(),
-        ));
-        let parked =
-            || database.rows("SELECT message_id FROM outbox WHERE state = 'parked' ORDER BY 1");
-        let parked_before = parked();
-        let pending = "outbox WHERE state IN ('waiting', 'leased')";
-        let webhooks = database.rows(&format!(
-            "SELECT message_id, payload FROM {pending} AND destination <> 'mail' ORDER BY 1"
-        ));
-
-        // Version 0.1 sent this order and never saw the response. A second POST would be a
-        // duplicate.
-        let arrived = webhooks
-            .iter()
-            .find(|row| text(&row["payload"]).contains("web/unknown-arrived"));
-        let arrived = arrived.expect("the fixture has this order");
-        let address = erp
-            .url()
-            .split('/')
-            .nth(2)
-            .and_then(|host| host.parse().ok())
-            .expect("an address");
-        let payload = text(&arrived["payload"]).to_owned();
-        Caller::new(address, None)
-            .post_bytes("/", text(&arrived["message_id"]), payload)
-            .await
-            .expect(200);
-
-        let relay = ManualRelay::on(&database, &[("ORDERS_ERP_SETTLE", "0s")]);
-        while database.count(pending) > 0 {
-            make_due_on(&database);
-            assert_ne!(
-                relay.step().await,
-                0,
-                "{dialect:?}: the relay skips a waiting message"
-            );
-        }
-
-        let posts = erp.requests("POST").into_iter();
-        let mut sent: Vec<Value> = posts
-            .map(|post| json!({"message_id": post.header("idempotency-key"), "payload": post.body}))
-            .collect();
-        sent.sort_by_key(|post| post["message_id"].to_string());
-        assert_eq!(sent, webhooks, "{dialect:?}");
-        assert_eq!(mail.mails().len(), 1);
-        assert_eq!(parked(), parked_before);
-        assert_eq!(database.count("operations WHERE status = 'processing'"), 0);
-    }
-}
-
-#[test]
-fn messages_are_stored_under_their_own_kind() {
-    for dialect in DIALECTS {
-        let (database, _) = Saved::V0_1.upgraded(dialect);
-        for row in database.rows("SELECT kind, payload FROM outbox") {
-            let payload: Value =
-                serde_json::from_str(text(&row["payload"])).expect("a payload is JSON");
-            assert_eq!(row["kind"], payload["type"]);
-        }
-        let waiting = database.rows("SELECT DISTINCT kind FROM outbox WHERE state = 'waiting'");
-        assert_eq!(
-            waiting.len(),
-            8,
-            "the fixture has a waiting message of every kind: {waiting:?}"
-        );
-    }
-}
-
-#[test]
-fn stored_sentences_become_codes() {
-    for dialect in DIALECTS {
-        let (database, _) = Saved::V0_1.upgraded(dialect);
-        let counts = ["not_found", "taken_over"]
-            .map(|code| database.count(&format!("attempts WHERE code = '{code}'")));
-        assert_eq!(counts, [5, 1]);
-
-        let mut db = Db::open(&config(database.url(), &[]).database).expect("the database opens");
-        let issues = ["acme", "globex"]
-            .map(|tenant| dead_letters::list(&mut db, &tenant.into(), None, 100).expect("a list"));
-        let mut codes: Vec<String> = issues
-            .concat()
-            .iter()
-            .map(|issue| format!("{} {}", issue.code(), issue.kind.as_str()))
-            .collect();
-        codes.sort();
-        assert_eq!(
-            codes,
-            [
-                "destination_changed order.created",
-                "message_rejected order.shipped",
-                "message_rejected payment.received",
-                "order_rejected order.created",
-                "order_rejected order.created",
-                "outcome_unknown message.requested",
-                "outcome_unknown payment.received",
-                "outcome_unknown refund.created",
-                "retries_exhausted order.created",
-            ]
-        );
-    }
 }

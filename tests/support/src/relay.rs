@@ -148,9 +148,12 @@ impl ManualRelay {
 
 /// Polls every ERP now for its shipments and cancelled sales.
 pub async fn poll_erps(world: &World, config: &Config) {
-    world
-        .database()
-        .execute("UPDATE connections SET next_poll_at = NULL");
+    poll_erps_on(world.database(), config).await;
+}
+
+/// As [`poll_erps`], on this database.
+pub async fn poll_erps_on(database: &Database, config: &Config) {
+    database.execute("UPDATE connections SET next_poll_at = NULL");
     let pools =
         Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens");
     ErpPoller::new(config, &pools, Service::for_workers(config, &pools))

@@ -1,4 +1,4 @@
-//! The commands of `docs/guides/sqlite-to-postgresql.md`, run on the saved database of 0.3.0.
+//! The commands of `docs/guides/sqlite-to-postgresql.md`, run on a saved database.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,20 +9,16 @@ use regex::Regex;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{Saved, assert_replays, text, v0_3};
+use super::{Saved, assert_replays, current_rows, text};
 use support::database::{Database, Dialect};
 use support::process;
 
 const GUIDE: &str = include_str!("../../../../docs/guides/sqlite-to-postgresql.md");
 
-/// A row for each table that is empty in the saved database, with text that a copy could mangle.
+/// A row for each table that is empty in the saved database, and values that a copy could mangle.
 const MORE_ROWS: &str = r"
     INSERT INTO stock (tenant_id, sku, on_hand, created_at, updated_at)
         VALUES ('acme', 'MUG', 9007199254740993, '2027-01-02 10:00:00', '2027-01-02 10:00:00.123456');
-    INSERT INTO reservations (tenant_id, reservation_id, client_id, operation_id, created_at)
-        VALUES ('acme', 'res_1', 'shop', 'op_1', '2027-01-02 10:00:00');
-    INSERT INTO reservation_lines (tenant_id, reservation_id, line_no, sku, qty)
-        VALUES ('acme', 'res_1', 1, 'MUG', 2);
     INSERT INTO messages
         SELECT tenant_id, 'msg_1', order_id, 'shop', 'op_2', 'order-confirmation', 'en', 'sent', created_at, created_at
         FROM orders LIMIT 1;
@@ -150,7 +146,7 @@ async fn the_guide_moves_every_row_and_nothing_is_sent_twice() {
         panic!("the guide has other steps: {blocks:#?}");
     };
 
-    let (sqlite, recording) = Saved::V0_3.upgraded(Dialect::Sqlite);
+    let (sqlite, recording) = Saved::CurrentRows.upgraded(Dialect::Sqlite);
     sqlite.execute(MORE_ROWS);
     let tables = sqlite.rows(
         "SELECT name FROM sqlite_master WHERE type = 'table' \
@@ -189,5 +185,5 @@ async fn the_guide_moves_every_row_and_nothing_is_sent_twice() {
 
     let moved = Database::guest(&shell.postgres_url);
     assert_replays(&moved, &recording).await;
-    v0_3::assert_only_waiting_messages_are_sent(&moved).await;
+    current_rows::assert_only_waiting_messages_are_sent(&moved, Dialect::Sqlite).await;
 }

@@ -1,4 +1,4 @@
-//! The databases that version 0.2.0 wrote. `v0_2/README.md` lists their orders.
+//! The database whose refunds have no split. `unsplit_refunds/README.md` lists its orders.
 
 use order_service::order::ledger;
 use order_service::store::order;
@@ -14,7 +14,7 @@ use support::world::TENANT;
 #[tokio::test]
 async fn each_waiting_message_is_delivered_once_and_no_other_is_sent() {
     for dialect in DIALECTS {
-        let (database, _) = Saved::V0_2.upgraded(dialect);
+        let (database, _) = Saved::UnsplitRefunds.upgraded(dialect);
         let erp = FakeErp::start();
         database.execute(&format!(
             "UPDATE connections SET url = '{}' WHERE kind = 'webhook'",
@@ -78,7 +78,7 @@ fn refunds_are_split_by_the_balance() {
         ("32", ["11.9", "0", "0", "2"]),
     ];
     for dialect in DIALECTS {
-        let (database, _) = Saved::V0_2.upgraded(dialect);
+        let (database, _) = Saved::UnsplitRefunds.upgraded(dialect);
         let mut db = connect(&database);
         let found = expected.map(|(id, _)| {
             let row = order::by_shop_id(&mut db, TENANT, CHANNEL, id).expect("the database works");

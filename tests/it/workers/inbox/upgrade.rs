@@ -1,6 +1,4 @@
-//! The inbox on the databases of earlier versions. `db/upgrade` lists their orders.
-
-use std::collections::BTreeMap;
+//! The inbox on the saved databases, after their upgrade. `db/upgrade` lists their orders.
 
 use order_service::db::LOCK_WAIT;
 use order_service::store::shop::{self, retention};
@@ -16,7 +14,7 @@ use support::process::Process;
 use support::scripted::Scripted;
 use support::woocommerce::{Capture, SECRET, inbox_on};
 
-/// The open issues after the migration, by the shop's id of the order.
+/// The open issues among the oldest rows, by the shop's id of the order.
 const OPEN: [(&str, &str); 15] = [
     ("", "event_unreadable"),
     ("102", "unknown_status"),
@@ -47,6 +45,17 @@ fn assert_open_issues(database: &Database, expected: &[(&str, &str)]) {
         .collect();
     open.sort_unstable();
     assert_eq!(open, expected, "{:?}", database.dialect());
+}
+
+/// Each closed issue, with the number of open ones that have its order, its code and its subject.
+fn closed_issues(database: &Database) -> Vec<Value> {
+    database.rows(
+        "SELECT issue_id, ( \
+            SELECT count(*) FROM issues AS again WHERE again.state = 'open' \
+            AND (again.channel, again.external_order_id, again.code, again.subject) \
+                = (issues.channel, issues.external_order_id, issues.code, issues.subject) \
+         ) AS reopened FROM issues WHERE state = 'closed' ORDER BY 1",
+    )
 }
 
 /// Every order, payment, refund and message, with an id that changes when it does.
@@ -109,65 +118,11 @@ async fn resend(service: &Process, (path, topic, order): &(&str, &str, Value)) {
 }
 
 #[tokio::test]
-async fn stuck_webhooks_keep_their_ids_and_texts_and_gain_codes() {
-    for dialect in DIALECTS {
-        let (database, recording) = Saved::V0_1.upgraded(dialect);
-        assert_open_issues(&database, &OPEN);
-        let service = Process::serve(database.url(), &[("ORDERS_RELAY", "off")]);
-        let operator = Caller::new(
-            service.address(),
-            Some(text(&recording["apiKeys"]["acme"]).to_owned()),
-        );
-        let page = operator
-            .get("/v1/issues?limit=100")
-            .await
-            .expect(200)
-            .json();
-        let by_order = |page: &Value| -> BTreeMap<String, Value> {
-            let entries = page["deliveries"].as_array().expect("a list").iter();
-            entries
-                .map(|entry| (text(&entry["externalOrderId"]).to_owned(), entry.clone()))
-                .collect()
-        };
-        let (mut after, mut before) = (by_order(&page), by_order(&recording["stuck"]["acme"]));
-        for (order, entry) in &mut after {
-            let questions = entry
-                .as_object_mut()
-                .expect("an object")
-                .remove("questions");
-            assert_eq!(questions, Some(json!([])), "{order}");
-
-            let code = entry
-                .as_object_mut()
-                .expect("an object")
-                .remove("code")
-                .expect("each entry has a code");
-            assert!(
-                OPEN.contains(&(order.as_str(), text(&code))),
-                "{order}: {code}"
-            );
-        }
-        before
-            .remove("104")
-            .expect("0.1 listed the payment of a rejected order");
-        // This order's one row has become two issues, and the second represents it.
-        let split = &mut before.get_mut("108").expect("the fixture has it")["deliveryId"];
-        *split = format!("{}_payment", text(split)).into();
-        // This order has two issues, and the one about its refund is now shown last.
-        for entries in [&mut after, &mut before] {
-            let detail = &mut entries.get_mut("203").expect("the fixture has it")["detail"];
-            let mut sentences: Vec<&str> = text(detail).split('.').map(str::trim).collect();
-            sentences.sort_unstable();
-            *detail = json!(sentences);
-        }
-        assert_eq!(after, before, "{dialect:?}");
-    }
-}
-
-#[tokio::test]
 async fn webhooks_that_are_sent_again_have_no_second_effect() {
     for dialect in DIALECTS {
-        let (database, recording) = Saved::V0_1.upgraded(dialect);
+        let (database, recording) = Saved::OldestRows.upgraded(dialect);
+        assert_open_issues(&database, &OPEN);
+
         let service = Process::serve(database.url(), &[SECRET, ("ORDERS_RELAY", "off")]);
         let inbox = inbox_on(&database, &[]);
         let imported = database.count("orders");
@@ -185,7 +140,7 @@ async fn webhooks_that_are_sent_again_have_no_second_effect() {
             resend(&service, webhook).await;
             inbox.process_once().await.expect("the database works");
         }
-        // Version 0.1 could not store the edit of order 30. The ERP gets no message about it.
+        // The rows of order 30 lack its edit, which is stored now. The ERP gets no message about it.
         assert_eq!(
             effects_since(&database, &before),
             ["30 confirmed"],
@@ -212,7 +167,7 @@ async fn webhooks_that_are_sent_again_have_no_second_effect() {
 #[tokio::test]
 async fn a_refund_that_an_operator_closed_is_never_sent() {
     for dialect in DIALECTS {
-        let (database, recording) = Saved::V0_1.upgraded(dialect);
+        let (database, recording) = Saved::OldestRows.upgraded(dialect);
         let (api, webhooks) = (Scripted::<Api>::start(), webhooks(&recording));
         let is_refunded = |(.., order): &&(&str, &str, Value)| {
             (201..=203).contains(&order["id"].as_u64().unwrap_or_default())
@@ -282,7 +237,7 @@ async fn a_refund_that_an_operator_closed_is_never_sent() {
 #[tokio::test]
 async fn a_failed_webhook_is_processed_when_its_cause_is_gone() {
     for dialect in DIALECTS {
-        let (database, _) = Saved::V0_1.upgraded(dialect);
+        let (database, _) = Saved::OldestRows.upgraded(dialect);
         let mut db = connect(&database);
         let revoked = shop::find(&mut db, &"acme".into(), "woocommerce/hu")
             .expect("the database works")
@@ -299,9 +254,9 @@ async fn a_failed_webhook_is_processed_when_its_cause_is_gone() {
 }
 
 #[tokio::test]
-async fn webhooks_that_version_0_2_processed_have_no_second_effect() {
+async fn refunds_without_a_split_are_not_sent_again() {
     for dialect in DIALECTS {
-        let (database, recording) = Saved::V0_2.upgraded(dialect);
+        let (database, recording) = Saved::UnsplitRefunds.upgraded(dialect);
         let api = Scripted::<Api>::start();
         database.execute(&format!(
             "UPDATE shops SET url = 'http://{}'",
@@ -338,7 +293,7 @@ async fn webhooks_that_version_0_2_processed_have_no_second_effect() {
             inbox.process_once().await.expect("the database works");
         }
         assert_eq!(database.count("inbox_events WHERE due_at IS NOT NULL"), 0);
-        // Version 0.2 ignored the hold of order 22.
+        // The row of order 22 lacks the hold that its last webhook has.
         assert_eq!(
             effects_since(&database, &effects_before),
             ["22 confirmed", "22 order.held"],
@@ -352,9 +307,9 @@ async fn webhooks_that_version_0_2_processed_have_no_second_effect() {
 }
 
 #[tokio::test]
-async fn orders_of_version_0_2_keep_their_reading_until_the_shop_edits_them() {
+async fn orders_without_variants_and_checkout_fields_stay_so_until_the_shop_edits_them() {
     for dialect in DIALECTS {
-        let (database, recording) = Saved::V0_2.upgraded(dialect);
+        let (database, recording) = Saved::UnsplitRefunds.upgraded(dialect);
         // Without a stored snapshot, the shop's order is compared only with ours.
         database.execute("UPDATE shop_orders SET snapshot = NULL");
         let service = Process::serve(database.url(), &[SECRET]);
@@ -403,9 +358,9 @@ async fn orders_of_version_0_2_keep_their_reading_until_the_shop_edits_them() {
 
 /// The shop's API now returns every refund, also those that operators had to book by hand.
 #[tokio::test]
-async fn money_that_was_booked_by_hand_in_version_0_3_is_never_sent() {
+async fn money_that_was_booked_by_hand_is_never_sent_and_no_issue_reopens() {
     for dialect in DIALECTS {
-        let (database, recording) = Saved::V0_3.upgraded(dialect);
+        let (database, recording) = Saved::CurrentRows.upgraded(dialect);
         let api = Scripted::<Api>::start();
         database.execute(&format!(
             "UPDATE shops SET url = 'http://{}' WHERE url IS NOT NULL",
@@ -414,6 +369,7 @@ async fn money_that_was_booked_by_hand_in_version_0_3_is_never_sent() {
         let service = Process::serve(database.url(), &[SECRET]);
         let inbox = inbox_on(&database, &[KEY]);
         let before = effects(&database);
+        let closed_before = closed_issues(&database);
 
         let webhooks = recording["webhooks"].as_array().expect("a list");
         for webhook in webhooks {
@@ -448,5 +404,6 @@ async fn money_that_was_booked_by_hand_in_version_0_3_is_never_sent() {
             ],
             "{dialect:?}"
         );
+        assert_eq!(closed_issues(&database), closed_before, "{dialect:?}");
     }
 }
