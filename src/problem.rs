@@ -214,9 +214,12 @@ catalogue! {
     MessageNotFound: 404, No, NotStored,
         "Message not found",
         "Check the message id.";
-    DeliveryNotStuck: 404, No, Stored,
-        "No shop event with this id needs attention",
+    IssueNotOpen: 404, No, Stored,
+        "No open issue has this id",
         "Check GET /v1/issues: someone may have resolved it already.";
+    ResolutionNotApplicable: 409, No, Stored,
+        "The issue cannot be resolved in this way",
+        "Do what 'detail' says, with a new idempotency key. The issue is still open.";
     IdempotencyKeyConflict: 409, No, NotStored,
         "The idempotency key was used with a different payload",
         "To get the first request's response, resend that request unchanged. Use a new key only if it was rejected, or if this is a separate action.";

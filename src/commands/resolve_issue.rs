@@ -1,42 +1,51 @@
-//! `deliveries.resolve`: an operator resolves an issue that is not a dead letter, such as a webhook
-//! event that could not be applied. The decision goes into the audit log.
+//! An operator resolves one issue that is not a dead letter, such as a webhook event that could not
+//! be applied. The decision goes into the audit log.
 
 use super::{Command, Method, Spec, audit, cause, lock_order};
 use crate::body::{Body, Text, Violations, code};
 use crate::connectors;
 use crate::idempotency::fingerprint::Intent;
-use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::idempotency::response::{CommandError, CommandOutput, operation_path};
 use crate::idempotency::tx::Tx;
-use crate::issues::{self, Answer, IssueResolution, IssueState, of_erp};
+use crate::issues::{self, Answer, Issue, IssueResolution, StoredIssue, dead_letters, of_erp};
 use crate::json::Json;
 use crate::order::{Update, decision, ledger, questions, review};
-use crate::problem::{Code, Problem};
+use crate::problem::{Code, Links, Problem};
 use crate::store::audit_log::{self, Entry};
 use crate::store::order::{OrderRow, save_state};
-use crate::store::shop::OrderKey;
 use crate::store::{order_check, refund};
 
-/// The name of the issue's id in the response. The [`Intent`] also has the path parameter `issueId`
-/// under this older name, which is part of the fingerprint.
-pub const DELIVERY_ID: &str = "deliveryId";
+/// The name of the issue's id, in the path and in the response.
+pub const ISSUE_ID: &str = "issueId";
+
+/// The names under which this command was first published. Stored keys are scoped by the first, and
+/// their fingerprints cover the other two, so a retry would not replay if any of them changed.
+pub mod frozen {
+    /// The name of the command.
+    pub const COMMAND: &str = "deliveries.resolve";
+    /// The route in the fingerprint. The API does not serve it.
+    pub const ROUTE: &str = "/v1/deliveries/{deliveryId}/resolve";
+    /// The name of the issue's id in that route.
+    pub const PARAMETER: &str = "deliveryId";
+}
 
 /// The issue to resolve, and the operator's decision.
 #[derive(Clone, Debug)]
 pub struct ResolveIssue {
     issue_id: String,
-    resolution: DeliveryResolution,
+    decision: IssueDecision,
 }
 
 crate::token_enum! {
     /// The action that the operator chose.
-    enum DeliveryAction {
+    enum IssueAction {
         /// Process the event again.
         Again = "again",
         /// Import the order as the shop has it, whatever its status there.
         Take = "take",
         /// Close the issue, because it was handled manually.
         Done = "done",
-        /// Accept the order's differences from the ERP.
+        /// Accept a difference from the ERP.
         Accept = "accept",
         /// Answer a question.
         Answer = "answer",
@@ -46,15 +55,16 @@ crate::token_enum! {
 crate::body! {
     /// The body of the command.
     #[rules(require_fields_of_outcome)]
-    struct DeliveryResolution {
+    struct IssueDecision {
         /// `again`: process the event again, after fixing the cause. `take`: import an order whose
-        /// purchase was in doubt. `done`: close the issue; differences from the ERP stay open if it has
-        /// other causes too. `accept`: close only those differences. `answer`: answer one of its
-        /// `questions`, which no other outcome closes.
-        outcome: DeliveryAction,
+        /// purchase was in doubt. `done`: close the issue. `accept`: close the issue, provided that
+        /// it is a difference from the ERP. `answer`: answer a question, which no other outcome
+        /// closes.
+        outcome: IssueAction,
         /// One of the question's `answers`. Required with `answer`.
         answer: Option<Answer>,
-        /// The `subject` of the question. Default: the oldest question that has this answer.
+        /// What the question must be about, such as a refund id. Otherwise the answer is rejected.
+        /// It can be left out, because the issue's id already names one question.
         subject: Option<Text<1, 255>>,
         /// What was done, for the audit log. Required with `done` and `accept`.
         reason: Option<Text<1, 500>>,
@@ -62,8 +72,8 @@ crate::body! {
 }
 
 fn require_fields_of_outcome(body: &Json, violations: &mut Violations) {
-    let action = body.text("outcome").and_then(DeliveryAction::from_text);
-    if matches!(action, Some(DeliveryAction::Done | DeliveryAction::Accept))
+    let action = body.text("outcome").and_then(IssueAction::from_text);
+    if matches!(action, Some(IssueAction::Done | IssueAction::Accept))
         && body.get("reason").is_none()
     {
         violations.add(
@@ -73,60 +83,116 @@ fn require_fields_of_outcome(body: &Json, violations: &mut Violations) {
         );
     }
 
-    if action == Some(DeliveryAction::Answer) && body.get("answer").is_none() {
+    if action == Some(IssueAction::Answer) && body.get("answer").is_none() {
         violations.add("/answer", code::REQUIRED, "An answer is required.");
     }
 }
 
 impl Command for ResolveIssue {
     const SPEC: Spec = Spec {
-        name: "deliveries.resolve",
+        name: frozen::COMMAND,
         method: Method::Post,
         route: "/v1/issues/{issueId}/resolve",
         scope: "operations:manage",
-        body: DeliveryResolution::SCHEMA,
+        body: IssueDecision::SCHEMA,
         body_may_be_empty: false,
     };
 
     fn parse(intent: &Intent) -> Result<ResolveIssue, Problem> {
         Ok(ResolveIssue {
-            issue_id: intent.parameter(DELIVERY_ID).to_owned(),
-            resolution: intent.parse()?,
+            issue_id: intent.parameter(frozen::PARAMETER).to_owned(),
+            decision: intent.parse()?,
         })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let request = tx.request;
-        let (resolution, state, decision) = match self.resolution.outcome {
-            DeliveryAction::Again => (IssueResolution::Retry, "waiting", "retry"),
-            DeliveryAction::Take => (IssueResolution::Import, "waiting", "take"),
-            DeliveryAction::Done => (IssueResolution::Close, "done", "done"),
-            DeliveryAction::Accept => (IssueResolution::Accept, "done", "accept"),
-            DeliveryAction::Answer => return self.answer_question(tx),
-        };
-        let order_id = issues::order_of(tx.db, &request.tenant_id, &self.issue_id)?;
-        let order = order_id
-            .map(|order_id| lock_order(tx, &order_id))
-            .transpose()?;
-        if !issues::resolve(
-            tx.db,
-            &request.tenant_id,
-            &self.issue_id,
-            resolution,
-            request.retention.key_retention,
-        )? {
-            let detail = "There is no open shop issue with this id, or it needs an answer.";
-            return Err(Problem::new(Code::DeliveryNotStuck, detail).into());
+        let order_id = self.find_issue(tx)?.order_id;
+        let order = order_id.map(|id| lock_order(tx, &id)).transpose()?;
+
+        // The issue may have changed or ended while this command waited for the order's lock.
+        let open = self.find_issue(tx)?;
+        let resolution = self.resolution_of(&open)?;
+
+        match resolution {
+            IssueResolution::Answer(answer) => self.answer(tx, &open, order, answer),
+            _ => self.decide(tx, &open, order, resolution),
+        }
+    }
+}
+
+impl ResolveIssue {
+    /// Reads the open issue, or rejects the command.
+    fn find_issue(&self, tx: &mut Tx<'_>) -> Result<StoredIssue, CommandError> {
+        let tenant_id = &tx.request.tenant_id;
+        if let Some(open) = issues::find_open(tx.db, tenant_id, &self.issue_id)? {
+            return Ok(open);
         }
 
-        // An acceptance is recorded for the order. The issue that represents the entry may be no
-        // difference, and is deleted when it ends.
-        let is_accepted = resolution == IssueResolution::Accept;
-        let target = if is_accepted && let Some(order) = &order {
-            order.order_id.as_str()
-        } else {
-            self.issue_id.as_str()
+        if !dead_letters::includes(tx.db, tenant_id, &self.issue_id)? {
+            return Err(not_open().into());
+        }
+
+        let operation = operation_path(&self.issue_id);
+        let detail = format!(
+            "This issue is a message that was not delivered. Use POST {operation}/retry or POST \
+             {operation}/resolve."
+        );
+        let problem = Problem {
+            links: Links::default().with("deadLetter", operation),
+            ..not_applicable(&detail)
         };
+        Err(problem.into())
+    }
+
+    /// What the body asks for, if that applies to the issue.
+    fn resolution_of(&self, open: &StoredIssue) -> Result<IssueResolution, Problem> {
+        let decision = &self.decision;
+        let resolution = match (decision.outcome, decision.answer) {
+            (IssueAction::Again, _) => IssueResolution::Retry,
+            (IssueAction::Take, _) => IssueResolution::Import,
+            (IssueAction::Done, _) => IssueResolution::Close,
+            (IssueAction::Accept, _) => IssueResolution::Accept,
+            (IssueAction::Answer, Some(answer)) => IssueResolution::Answer(answer),
+            (IssueAction::Answer, None) => return Err(not_applicable("An answer is required.")),
+        };
+
+        if let Some(objection) = open.objection_to(resolution) {
+            return Err(not_applicable(objection));
+        }
+
+        let subject = decision.subject.as_deref();
+        let names_other_subject = subject.is_some_and(|subject| subject != open.issue.subject);
+        if decision.outcome == IssueAction::Answer && names_other_subject {
+            return Err(not_applicable("This question has another subject."));
+        }
+
+        Ok(resolution)
+    }
+
+    /// Applies a resolution other than an answer, and brings the order in line with it.
+    fn decide(
+        self,
+        tx: &mut Tx<'_>,
+        open: &StoredIssue,
+        order: Option<OrderRow>,
+        resolution: IssueResolution,
+    ) -> Result<CommandOutput, CommandError> {
+        apply(tx, open, resolution)?;
+
+        let (state, decision) = match resolution {
+            IssueResolution::Retry => ("waiting", "retry"),
+            IssueResolution::Import => ("waiting", "take"),
+            IssueResolution::Accept => ("done", "accept"),
+            IssueResolution::Close | IssueResolution::Answer(_) => ("done", "done"),
+        };
+
+        // An acceptance is recorded for the order, because the issue is deleted when the
+        // difference ends.
+        let target = match &order {
+            Some(order) if resolution == IssueResolution::Accept => order.order_id.as_str(),
+            _ => self.issue_id.as_str(),
+        };
+        let request = tx.request;
         let entry = Entry {
             tenant_id: &request.tenant_id,
             decision_id: &request.operation_id,
@@ -134,64 +200,54 @@ impl Command for ResolveIssue {
             who: &request.client_id,
             decision,
             erp_reference: None,
-            reason: self.resolution.reason.as_deref(),
+            reason: self.decision.reason.as_deref(),
             trace_id: &request.trace_id,
             now: tx.now,
         };
         audit_log::record(tx.db, &entry)?;
-        if let Some(order) = &order {
-            order_check::invalidate(tx.db, &request.tenant_id, &order.order_id, tx.now)?;
-        }
-        let has_message = match &order {
-            Some(order)
-                if matches!(resolution, IssueResolution::Close | IssueResolution::Accept) =>
-            {
-                // Closing may have added money to the order's row, so the row is read again.
-                let order = lock_order(tx, &order.order_id)?;
-                follow_decision(tx, &order)?
+
+        let mut output = self.output(state);
+        let Some(order) = order else {
+            return Ok(output);
+        };
+        order_check::invalidate(tx.db, &request.tenant_id, &order.order_id, tx.now)?;
+
+        if matches!(resolution, IssueResolution::Close | IssueResolution::Accept) {
+            // Closing may have added money to the order's row, so the row is read again.
+            let order = lock_order(tx, &order.order_id)?;
+            if follow_decision(tx, &order, &open.issue)? {
+                output.order_id = Some(order.order_id);
+                output.has_message = true;
             }
-            _ => false,
-        };
-        Ok(CommandOutput {
-            status: 200,
-            state,
-            id_field: DELIVERY_ID,
-            path: "/v1/issues".to_owned(),
-            id: self.issue_id,
-            order_id: if has_message {
-                order.map(|order| order.order_id)
-            } else {
-                None
-            },
-            has_message,
-        })
+        }
+        Ok(output)
     }
-}
 
-impl ResolveIssue {
-    /// Closes the question that has the operator's answer, and applies that answer to the order.
-    fn answer_question(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let request = tx.request;
-        let tenant_id = &request.tenant_id;
-        let answer = self.resolution.answer.ok_or_else(no_such_question)?;
-        let subject = self.resolution.subject.as_deref();
+    /// Closes a question, and applies its answer to the order.
+    fn answer(
+        self,
+        tx: &mut Tx<'_>,
+        question: &StoredIssue,
+        order: Option<OrderRow>,
+        answer: Answer,
+    ) -> Result<CommandOutput, CommandError> {
+        let tenant_id = &tx.request.tenant_id;
+        let reason = self.decision.reason.as_deref();
 
-        let Some(order_id) = issues::order_of(tx.db, tenant_id, &self.issue_id)? else {
-            return self.answer_about_shop(tx, answer);
+        // The work that has asked about a shop as a whole finds the answer when it runs next.
+        let Some(order) = order else {
+            apply(tx, question, IssueResolution::Answer(answer))?;
+            audit(tx, "answer", &self.issue_id, Some(answer.label()), reason)?;
+            return Ok(self.output("done"));
         };
-        let order = lock_order(tx, &order_id)?;
-        let question = issues::open_question(tx.db, tenant_id, &self.issue_id, answer, subject)?
-            .ok_or_else(no_such_question)?;
 
         // The ledger may reject the answer, so it is asked before anything is written.
-        let update = match questions::event_of_answer(&question, answer) {
+        let update = match questions::event_of_answer(&question.issue, answer) {
             Some(event) => Some(Update::new(tx.db, tenant_id, &order, event)?),
             None => None,
         };
 
-        let key = OrderKey::of_issues(tenant_id, &order);
-        issues::close_question(tx.db, &key, &question, request.retention.key_retention)?;
-        let reason = self.resolution.reason.as_deref();
+        apply(tx, question, IssueResolution::Answer(answer))?;
         audit(tx, "answer", &order.order_id, Some(answer.label()), reason)?;
 
         let has_message = if let Some(update) = update {
@@ -203,64 +259,66 @@ impl ResolveIssue {
         };
 
         Ok(CommandOutput {
-            status: 200,
-            state: "done",
-            id_field: DELIVERY_ID,
-            path: "/v1/issues".to_owned(),
-            id: self.issue_id,
             order_id: Some(order.order_id),
             has_message,
+            ..self.output("done")
         })
     }
 
-    /// Closes a question about a shop as a whole. The work that has asked it finds the answer when
-    /// it runs next.
-    fn answer_about_shop(
-        self,
-        tx: &mut Tx<'_>,
-        answer: Answer,
-    ) -> Result<CommandOutput, CommandError> {
-        let request = tx.request;
-        let tenant_id = &request.tenant_id;
-        let retention = request.retention.key_retention;
-        if !issues::answer_about_shop(tx.db, tenant_id, &self.issue_id, answer, retention)? {
-            return Err(no_such_question().into());
-        }
-
-        let reason = self.resolution.reason.as_deref();
-        audit(tx, "answer", &self.issue_id, Some(answer.label()), reason)?;
-
-        Ok(CommandOutput {
+    /// The result of a decision that has queued no message.
+    fn output(self, state: &'static str) -> CommandOutput {
+        CommandOutput {
             status: 200,
-            state: "done",
-            id_field: DELIVERY_ID,
+            state,
+            id_field: ISSUE_ID,
             path: "/v1/issues".to_owned(),
             id: self.issue_id,
             order_id: None,
             has_message: false,
-        })
+        }
     }
 }
 
-fn no_such_question() -> Problem {
-    let detail = "No open question of this issue has that answer.";
-    Problem::new(Code::DeliveryNotStuck, detail)
+/// Stores the resolution. An issue without an order has no lock, so a colleague may have been first.
+fn apply(
+    tx: &mut Tx<'_>,
+    open: &StoredIssue,
+    resolution: IssueResolution,
+) -> Result<(), CommandError> {
+    let request = tx.request;
+    let retention = request.retention.key_retention;
+
+    if !issues::resolve(tx.db, &request.tenant_id, open, resolution, retention)? {
+        return Err(not_open().into());
+    }
+    Ok(())
 }
 
-/// Brings the order in line with its closed issues: its sums include the money that is now booked
-/// by hand, and stopped goods may ship. Returns whether a message was queued.
-fn follow_decision(tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, CommandError> {
+fn not_open() -> Problem {
+    let detail = "There is no such issue, or it is closed, or its cause is gone.";
+    Problem::new(Code::IssueNotOpen, detail)
+}
+
+fn not_applicable(detail: &str) -> Problem {
+    Problem::new(Code::ResolutionNotApplicable, detail)
+}
+
+/// Brings the order in line with an issue that was just closed: its sums include the money that is
+/// now booked by hand, and stopped goods may ship. Returns whether a message was queued.
+fn follow_decision(
+    tx: &mut Tx<'_>,
+    order: &OrderRow,
+    closed: &Issue,
+) -> Result<bool, CommandError> {
     let tenant_id = &tx.request.tenant_id;
-    let stored = issues::of_order(tx.db, &OrderKey::of_issues(tenant_id, order))?;
     let ledger = ledger::load(tx.db, tenant_id, order)?;
-    let mut closed = stored
-        .iter()
-        .filter(|(_, state)| *state == IssueState::Closed);
-    if let Some(event) = closed.find_map(|(issue, _)| decision::chosen_by_closing(issue, &ledger)) {
+
+    if let Some(event) = decision::chosen_by_closing(closed, &ledger) {
         let update = Update::of_ledger(tx.db, tenant_id, order, ledger, event)?;
         update.save(tx.db, tx.now)?;
         return Ok(update.notify_erp(tx.db, cause(tx))?);
     }
+
     let balance = ledger.balance();
     if order.paid_and_refunded()? != (balance.paid, balance.refunded) {
         save_state(tx.db, tenant_id, order, &ledger, tx.now)?;
@@ -272,6 +330,7 @@ fn follow_decision(tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, CommandErr
             }
         }
     }
+
     let erp = connectors::capabilities(tx.db, tenant_id)?;
     of_erp::update(tx.db, tenant_id, order, |issues| {
         decision::review(issues, &ledger, erp);

@@ -81,13 +81,12 @@ pub async fn resolve(context: DeskContext) -> Result<HttpResponse, Problem> {
 
 /// `POST /desk/issues/{issueId}/resolve`. An import needs a confirmation and a reason, because
 /// the order may have been entered in the ERP by hand.
-pub async fn resolve_shop_issue(context: DeskContext) -> Result<HttpResponse, Problem> {
+pub async fn resolve_issue(context: DeskContext) -> Result<HttpResponse, Problem> {
     let outcome = context.field("outcome");
     if outcome == "take" {
         require_confirmation(&context)?;
     }
-    command::resolve_shop_issue(&context, context.field("key"), context.parameter(), outcome)
-        .await?;
+    command::resolve_issue(&context, context.field("key"), context.parameter(), outcome).await?;
     Ok(
         context.back(if matches!(outcome, "done" | "accept" | "answer") {
             "resolve"

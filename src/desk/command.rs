@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 
 use super::request::DeskContext;
 use crate::commands::resolution::OPERATION_ID;
-use crate::commands::resolve_issue::{DELIVERY_ID, ResolveIssue};
+use crate::commands::resolve_issue::{ISSUE_ID, ResolveIssue};
 use crate::commands::resolve_operation::ResolveOperation;
 use crate::commands::retry_operation::RetryOperation;
 use crate::commands::{Command, CommandRequest};
@@ -120,8 +120,8 @@ pub async fn resolve(
     .await
 }
 
-/// Resolves a shop issue with `again`, `take`, `done`, `accept` or `answer`.
-pub async fn resolve_shop_issue(
+/// Resolves an issue with `again`, `take`, `done`, `accept` or `answer`.
+pub async fn resolve_issue(
     context: &DeskContext,
     key: &str,
     issue_id: &str,
@@ -130,10 +130,9 @@ pub async fn resolve_shop_issue(
     let body = object(&[
         ("outcome", outcome),
         ("answer", context.field("answer")),
-        ("subject", context.field("subject")),
         ("reason", context.field("reason")),
     ]);
-    submit::<ResolveIssue>(context, key, request(Some((DELIVERY_ID, issue_id)), body)).await
+    submit::<ResolveIssue>(context, key, request(Some((ISSUE_ID, issue_id)), body)).await
 }
 
 /// The key of one of a form's several commands.
@@ -152,7 +151,7 @@ pub fn is_done_or_unnecessary(result: Result<(), Problem>) -> Result<bool, Probl
         Err(problem)
             if matches!(
                 problem.code,
-                Code::OperationNotUnresolved | Code::DeliveryNotStuck
+                Code::OperationNotUnresolved | Code::IssueNotOpen
             ) =>
         {
             Ok(true)

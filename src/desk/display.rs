@@ -6,6 +6,7 @@ use askama::filters::HtmlSafe;
 use chrono::TimeDelta;
 use model::order::Address;
 
+use crate::commands::resolve_issue;
 use crate::connectors::MessageType;
 use crate::db;
 use crate::outbox::Kind;
@@ -164,7 +165,7 @@ pub fn command(name: &str) -> &str {
         "reservations.create" => "Stock reserved",
         "reservations.release" => "Stock released",
         "operations.retry" => "Retry",
-        "operations.resolve" | "deliveries.resolve" => "Resolved manually",
+        "operations.resolve" | resolve_issue::frozen::COMMAND => "Resolved manually",
         other => other,
     }
 }

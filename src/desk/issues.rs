@@ -9,19 +9,18 @@ use super::request::{DeskContext, ok, render};
 use crate::connectors::Gateways;
 use crate::connectors::mapping::Source;
 use crate::db::{Db, DbError};
-use crate::id::{OrderId, TenantId};
-use crate::issues::{self, OpenIssue};
+use crate::id::TenantId;
+use crate::issues;
 use crate::problem::Problem;
-use crate::store::order::excerpt;
 
 pub(super) mod bulk;
 pub(super) mod dead_letter_view;
 mod money_in_message;
 pub(super) mod retry_safety;
-pub(super) mod shop_view;
+pub(super) mod stored_view;
 
 use dead_letter_view::DeadLetterView;
-use shop_view::ShopIssuesView;
+use stored_view::StoredIssueView;
 
 /// The maximum number of issues on the page.
 const LIMIT: i64 = 500;
@@ -34,7 +33,7 @@ const SHOWN: usize = 10;
 struct Page {
     layout: Layout,
     groups: Vec<Vec<DeadLetterView>>,
-    shop_groups: Vec<Vec<ShopIssuesView>>,
+    stored_groups: Vec<Vec<StoredIssueView>>,
     /// How many issues are on the page.
     listed: i64,
 }
@@ -43,12 +42,12 @@ struct Page {
 pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     let gateways = context.gateways();
     let page = context.build_page(move |db, tenant_id, layout| {
-        let (dead_letters, shop_issues) = newest(db, tenant_id, &gateways)?;
+        let (dead_letters, stored_issues) = newest(db, tenant_id, &gateways)?;
         Ok(render(&Page {
             layout,
-            listed: i64::try_from(dead_letters.len() + shop_issues.len()).unwrap_or(LIMIT),
+            listed: i64::try_from(dead_letters.len() + stored_issues.len()).unwrap_or(LIMIT),
             groups: grouped(dead_letters, |one, other| one.cause == other.cause),
-            shop_groups: grouped(shop_issues, |one, other| one.topic() == other.topic()),
+            stored_groups: grouped(stored_issues, |one, other| one.topic() == other.topic()),
         }))
     });
     page.await.map(ok)
@@ -59,27 +58,16 @@ pub fn newest(
     db: &mut Db,
     tenant_id: &TenantId,
     gateways: &Gateways,
-) -> Result<(Vec<DeadLetterView>, Vec<ShopIssuesView>), DbError> {
-    let mut entries = issues::list(db, tenant_id, None, LIMIT)?;
-    let no_order = OrderId::default();
-    let ids: Vec<&OrderId> = entries
-        .iter()
-        .map(|issue| order_id(issue).unwrap_or(&no_order))
-        .collect();
-    let fitting = excerpt::fitting(db, tenant_id, &ids)?;
-    entries.truncate(fitting);
-    let (messages, from_shop) = issues::split(entries);
-    Ok((
-        dead_letter_view::read(db, tenant_id, messages, gateways)?,
-        shop_view::read(db, tenant_id, from_shop)?,
-    ))
-}
+) -> Result<(Vec<DeadLetterView>, Vec<StoredIssueView>), DbError> {
+    let mut found = issues::list(db, tenant_id, None, LIMIT)?;
+    let fitting = issues::fitting(db, tenant_id, &found)?;
+    found.truncate(fitting);
 
-fn order_id(entry: &OpenIssue) -> Option<&OrderId> {
-    match entry {
-        OpenIssue::DeadLetter(message) => Some(&message.order_id),
-        OpenIssue::Shop(entry) => entry.order_id.as_ref(),
-    }
+    let (dead_letters, stored) = issues::split(found);
+    Ok((
+        dead_letter_view::read(db, tenant_id, dead_letters, gateways)?,
+        stored_view::read(db, tenant_id, stored)?,
+    ))
 }
 
 /// Groups items without changing their order. No group is empty.

@@ -86,7 +86,7 @@ pub fn configure(service: &mut web::ServiceConfig) {
             )
             .route(
                 "/issues/{issueId}/resolve",
-                request::form(actions::resolve_shop_issue),
+                request::form(actions::resolve_issue),
             )
             .route("/messages/{messageId}", request::page(message::show))
             .route("/mappings", request::page(mapping::list))

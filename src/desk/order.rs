@@ -10,7 +10,7 @@ use super::badge::Badges;
 use super::check::CheckView;
 use super::display::DisplayTime;
 use super::issues::dead_letter_view::{self, DeadLetterView};
-use super::issues::shop_view::{self, ShopIssuesView};
+use super::issues::stored_view::{self, StoredIssueView};
 use super::layout::Layout;
 use super::links::{Links, Sites};
 use super::money_form::{self, MoneyForm, ReversalForm};
@@ -21,7 +21,7 @@ use super::totals;
 use crate::connectors::{self, Gateways};
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
-use crate::issues::{self, IssueCode, ShopIssues, dead_letters};
+use crate::issues::{self, IssueCode, StoredIssue, dead_letters};
 use crate::money::Currency;
 use crate::order::history::{self, EventData, HistoryEvent};
 use crate::order::ledger;
@@ -31,7 +31,7 @@ use crate::store::order::{self, Fulfilment, OrderRow, Status};
 use crate::store::shipment::Shipment;
 use crate::store::shop::{self, OrderKey, snapshots};
 
-/// Each issue has three forms, so only the newest are shown. The others appear as these are resolved.
+/// Each issue has three forms, so only so many are shown. The others appear as these are resolved.
 const MAX_ISSUES: usize = 50;
 
 #[derive(Template)]
@@ -48,7 +48,7 @@ struct Page {
     /// Why goods that are still to ship may not leave.
     stop: Option<&'static str>,
     dead_letters: Vec<DeadLetterView>,
-    shop_issues: Vec<ShopIssuesView>,
+    stored_issues: Vec<StoredIssueView>,
     /// Whether a payment or a refund waits for the rejected order.
     has_waiting_money: bool,
     may_cancel: bool,
@@ -187,9 +187,10 @@ fn read(
             .filter(|one| one.operation_id == row.operation_id),
     );
     let mut dead_letters = dead_letter_view::read(db, tenant_id, found, gateways)?;
-    let mut from_shop = issues::open_of_order(db, &OrderKey::of_issues(tenant_id, &row))?;
+    let mut stored = issues::open_of_order(db, &OrderKey::of_issues(tenant_id, &row))?;
+    stored.truncate(MAX_ISSUES);
     let has_waiting_money =
-        entry.is_undecided && take_waiting_money(&mut dead_letters, &mut from_shop);
+        entry.is_undecided && take_waiting_money(&mut dead_letters, &mut stored);
 
     let may_be_in_erp = dead_letters
         .iter()
@@ -220,7 +221,7 @@ fn read(
         delay: (entry.status == Status::Accepted && dead_letters.is_empty())
             .then(|| Delay::of(erp))
             .flatten(),
-        shop_issues: shop_view::read(db, tenant_id, from_shop.into_iter().collect())?,
+        stored_issues: stored_view::read(db, tenant_id, stored)?,
         badges: Badges::of(&ledger, attention.get(order_id).copied()),
         shop_status: shop_status(db, tenant_id, &row)?,
         check: CheckView::read(db, tenant_id, &row, &ledger)?,
@@ -284,17 +285,17 @@ fn shop_status(
 /// Removes the issues that only wait for the order, and returns whether there were any.
 fn take_waiting_money(
     dead_letters: &mut Vec<DeadLetterView>,
-    from_shop: &mut Option<ShopIssues>,
+    stored: &mut Vec<StoredIssue>,
 ) -> bool {
     let messages = dead_letters
         .extract_if(.., |issue| issue.waits_for_order())
         .count();
-    let payment = from_shop.take_if(|open| {
-        open.issues
-            .iter()
-            .all(|issue| issue.code == IssueCode::PaymentAwaitingOrder)
-    });
-    messages > 0 || payment.is_some()
+    let payments = stored
+        .extract_if(.., |open| {
+            open.issue.code == IssueCode::PaymentAwaitingOrder
+        })
+        .count();
+    messages + payments > 0
 }
 
 fn headline(entry: &Entry, dead_letters: &[DeadLetterView], events: &[HistoryEvent]) -> Headline {

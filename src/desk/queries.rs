@@ -286,7 +286,7 @@ pub fn order_of_operation(
     Ok(on_db!(db, conn => row.first::<Option<OrderId>>(conn).optional())?.flatten())
 }
 
-/// What these shop issues are about, by issue id: the channel, and the shop's id of the order.
+/// What these issues are about, by issue id: the channel, and the shop's id of the order.
 pub fn shop_orders(
     db: &mut Db,
     tenant_id: &TenantId,

@@ -44,7 +44,7 @@ enum Closing {
     BooksRefund,
 }
 
-/// How the metrics report an order. An order with issues of several urgencies raises an alert.
+/// How the metrics report an issue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Urgency {
     /// Goods may fail to ship, or ship wrongly, until an operator acts.

@@ -4,7 +4,7 @@
 
 use std::collections::HashMap;
 
-use diesel::dsl::sql;
+use diesel::dsl::{exists, sql};
 use diesel::prelude::*;
 use diesel::sql_types::Bool;
 
@@ -17,14 +17,13 @@ use crate::on_db;
 use crate::outbox::Kind;
 use crate::store::connection::outcome::Outcome;
 
-crate::token_enum! {
-    /// Whether an entry is an unresolved operation or a rejected order.
-    pub enum Reason {
-        /// The outcome is unknown, the retries are exhausted, or the ERP lacks the message's order.
-        Unresolved = "unresolved",
-        /// The ERP rejected the order, and no operator has resolved it yet.
-        Rejected = "refused",
-    }
+/// Whether an entry is an unresolved operation or a rejected order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reason {
+    /// The outcome is unknown, the retries are exhausted, or the ERP lacks the message's order.
+    Unresolved,
+    /// The ERP rejected the order, and no operator has resolved it yet.
+    Rejected,
 }
 
 crate::token_enum! {
@@ -165,6 +164,22 @@ pub fn count_refunds(db: &mut Db, tenant_id: &TenantId) -> Result<i64, DbError> 
         .filter(operations::command.eq("refunds.create"))
         .count()
         .get_result(conn))?)
+}
+
+/// Whether the operation with this id is a dead letter, or the export of a rejected order.
+pub fn includes(db: &mut Db, tenant_id: &TenantId, operation_id: &str) -> Result<bool, DbError> {
+    let unresolved = operations::table
+        .find((tenant_id, operation_id))
+        .filter(sql::<Bool>(UNRESOLVED));
+    if on_db!(&mut *db, conn => diesel::select(exists(unresolved)).get_result::<bool>(conn))? {
+        return Ok(true);
+    }
+
+    let rejected = orders::table
+        .filter(orders::tenant_id.eq(tenant_id))
+        .filter(sql::<Bool>(REJECTED))
+        .filter(orders::operation_id.eq(operation_id));
+    Ok(on_db!(db, conn => diesel::select(exists(rejected)).get_result(conn))?)
 }
 
 /// Up to `limit` entries of a tenant after the cursor `after`, newest first. A message that only

@@ -1,7 +1,4 @@
-//! Reads the stored issues as entries of the list that operators see.
-//!
-//! An *entry* is all open issues of one order, or one issue about a shop as a whole. The entry's
-//! newest issue *represents* it: that issue gives the entry its id and its place in the list.
+//! Reads the open rows of the table `issues` for the list that operators see.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -19,63 +16,41 @@ use crate::id::{OrderId, TenantId};
 use crate::on_db;
 use crate::store::shop::OrderKey;
 
-/// An entry of the list: the open issues of one order, or one issue about a shop as a whole.
+/// An open issue of the table `issues`, with the names of its order.
 #[derive(Clone, Debug)]
-pub struct ShopIssues {
-    /// When the newest issue was raised.
-    pub since: Timestamp,
-    /// The id of the newest issue. Resolving that issue resolves the whole entry.
+pub struct StoredIssue {
+    /// The id by which an operator resolves the issue.
     pub issue_id: String,
-    /// The code of the newest issue.
-    pub newest: IssueCode,
+    /// When the issue was raised.
+    pub since: Timestamp,
+    /// What is wrong.
+    pub issue: Issue,
     /// The channel of the shop.
     pub channel: String,
-    /// The shop's id of the order.
+    /// The shop's id of the order. `None` if the issue is about the shop as a whole.
     pub external_order_id: Option<String>,
     /// Our id of the order, if it was imported.
     pub order_id: Option<OrderId>,
-    /// The issues, never empty: those about refunds last, otherwise oldest first.
-    pub issues: Vec<Issue>,
     /// How an operator recognises the order.
     pub summary: Summary,
+    /// Whether the issue is about a payment that follows a refund whose own issue is still open.
+    pub waits_for_refund: bool,
 }
 
-impl ShopIssues {
-    /// The code of the most important issue, which is the first.
-    #[must_use]
-    pub fn code(&self) -> IssueCode {
-        self.issues[0].code
-    }
-
-    /// The texts of all issues, as one paragraph.
-    #[must_use]
-    pub fn text(&self) -> String {
-        self.issues
-            .iter()
-            .map(Issue::text)
-            .filter(|text| !text.is_empty())
-            .collect::<Vec<_>>()
-            .join(" ")
-    }
-
-    /// The issues that only an answer closes.
-    pub fn questions(&self) -> impl Iterator<Item = &Issue> {
-        self.issues.iter().filter(|issue| issue.code.is_question())
-    }
-
-    /// Whether an operator can resolve the entry by importing its order as it is.
+impl StoredIssue {
+    /// Whether an operator can resolve the issue by importing its order as it is.
     #[must_use]
     pub fn allows_import(&self) -> bool {
         let is_imported = self.order_id.is_some();
-        !is_imported && self.issues.iter().any(|issue| issue.code.allows_import())
+        !is_imported && self.issue.code.allows_import()
     }
 }
 
 /// The columns `channel` and `external_order_id`, by which a tenant's issues name their order.
 type ChannelAndExternalId = (String, Option<String>);
 
-/// Up to `limit` entries of a tenant, newest first. `after` is the `since` and the `issue_id` of
-/// the last entry of the previous page.
+/// Up to `limit` listed issues of a tenant, newest first. `after` is the `since` and the `issue_id`
+/// of the last issue of the previous page.
 ///
 /// This takes several queries, so the caller should run it in one snapshot of the database.
 pub fn list(
@@ -83,12 +58,12 @@ pub fn list(
     tenant_id: &TenantId,
     after: Option<(Timestamp, &str)>,
     limit: i64,
-) -> Result<Vec<ShopIssues>, DbError> {
-    let representatives: Vec<IssueRow> = on_db!(&mut *db, conn => {
+) -> Result<Vec<StoredIssue>, DbError> {
+    let rows: Vec<IssueRow> = on_db!(&mut *db, conn => {
         let mut query = issues::table
             .filter(issues::tenant_id.eq(tenant_id))
             .filter(is_open())
-            .filter(represents_entry())
+            .filter(has_own_cause())
             .select(IssueRow::as_select())
             .into_boxed();
 
@@ -104,145 +79,134 @@ pub fn list(
             .load(conn)
     })?;
 
-    load_entries(db, tenant_id, &representatives)
+    with_their_orders(db, tenant_id, rows)
 }
 
-/// The entry of one order. `None` if the order has no open issue.
-pub fn open_of_order(db: &mut Db, key: &OrderKey) -> Result<Option<ShopIssues>, DbError> {
-    let newest = open_rows_of_order(db, key)?
-        .into_iter()
-        .max_by_key(|row| (row.created_at, row.issue_id.clone()));
-    let Some(newest) = newest else {
-        return Ok(None);
-    };
+/// All open issues of one order, oldest first. Those about refunds are less urgent, and come last.
+pub fn open_of_order(db: &mut Db, key: &OrderKey) -> Result<Vec<StoredIssue>, DbError> {
+    let mut rows = open_rows_of_order(db, key)?;
+    rows.sort_by_key(|row| (row.code.is_about_refund(), row.created_at));
 
-    Ok(load_entries(db, &key.tenant_id, &[newest])?.pop())
+    with_their_orders(db, &key.tenant_id, rows)
 }
 
-/// Our id of the order that an issue is about. `None` if there is no such issue, or if the issue is
-/// not about an imported order.
-pub fn order_of(
+/// The issue with this id, if it is open.
+pub fn find_open(
     db: &mut Db,
     tenant_id: &TenantId,
     issue_id: &str,
-) -> Result<Option<OrderId>, DbError> {
+) -> Result<Option<StoredIssue>, DbError> {
     let rows: Vec<IssueRow> = on_db!(&mut *db, conn => issues::table
         .find((tenant_id, issue_id))
+        .filter(is_open())
         .select(IssueRow::as_select())
         .load(conn))?;
 
-    let entry = load_entries(db, tenant_id, &rows)?.pop();
-    Ok(entry.and_then(|entry| entry.order_id))
+    Ok(with_their_orders(db, tenant_id, rows)?.pop())
 }
 
-/// Since when each of a tenant's `limit` oldest entries has waited.
+/// Since when each of a tenant's `limit` oldest listed issues has waited.
 pub fn oldest(db: &mut Db, tenant_id: &TenantId, limit: i64) -> Result<Vec<Timestamp>, DbError> {
     Ok(on_db!(db, conn => issues::table
         .filter(issues::tenant_id.eq(tenant_id))
         .filter(is_open())
-        .filter(represents_entry())
+        .filter(has_own_cause())
         .select(issues::created_at)
         .order(issues::created_at)
         .limit(limit)
         .load(conn))?)
 }
 
-/// Counts the orders of a tenant whose open issues all meet a condition. For example, an order with
-/// a refund issue and a payment issue does not count for [`IssueCode::is_about_refund`].
-pub fn count_only(
+/// Counts the listed issues of a tenant whose code meets a condition.
+pub fn count(
     db: &mut Db,
     tenant_id: &TenantId,
     condition: fn(IssueCode) -> bool,
 ) -> Result<i64, DbError> {
-    let open_issues: Vec<(ChannelAndExternalId, IssueCode)> = on_db!(db, conn => issues::table
+    let codes = IssueCode::matching(condition);
+
+    Ok(on_db!(db, conn => issues::table
         .filter(issues::tenant_id.eq(tenant_id))
         .filter(is_open())
-        .select(((issues::channel, issues::external_order_id), issues::code))
-        .load(conn))?;
-
-    let mut with_matching_issue = HashSet::new();
-    let mut with_other_issue = HashSet::new();
-    for (order, code) in open_issues {
-        if condition(code) {
-            with_matching_issue.insert(order);
-        } else {
-            with_other_issue.insert(order);
-        }
-    }
-
-    let count = with_matching_issue.difference(&with_other_issue).count();
-    Ok(i64::try_from(count).unwrap_or(i64::MAX))
+        .filter(has_own_cause())
+        .filter(issues::code.eq_any(&codes))
+        .count()
+        .get_result(conn))?)
 }
 
-/// The SQL condition that an open issue represents its entry: the issue has a cause of its own, and
-/// its order has no later open issue with a cause of its own. The id breaks a tie in time.
-fn represents_entry() -> SqlLiteral<Bool> {
-    let this_has_own_cause = has_own_cause("issues");
-    let later_has_own_cause = has_own_cause("later");
-
-    sql(&format!(
-        "{this_has_own_cause} AND NOT EXISTS (\
-            SELECT 1 FROM issues AS later \
-            WHERE later.tenant_id = issues.tenant_id \
-            AND later.channel = issues.channel \
-            AND later.external_order_id = issues.external_order_id \
-            AND later.state = 'open' \
-            AND (later.created_at > issues.created_at \
-                OR (later.created_at = issues.created_at AND later.issue_id > issues.issue_id)) \
-            AND {later_has_own_cause})"
-    ))
-}
-
-/// The SQL condition that the issue with this table alias has a cause of its own.
+/// The SQL condition that an issue has a cause of its own. Only such an issue is listed.
 ///
 /// Only one kind of issue has none: a payment that waits for an order which the ERP has rejected,
 /// or has yet to confirm. The rejection is listed as a dead letter, and the payment follows the
 /// order by itself. If an operator gives the order up, the payment needs a decision after all.
-fn has_own_cause(alias: &str) -> String {
+fn has_own_cause() -> SqlLiteral<Bool> {
     let waiting_payment = IssueCode::PaymentAwaitingOrder;
 
-    format!(
+    sql(&format!(
         "NOT EXISTS (\
             SELECT 1 FROM orders AS cause \
-            WHERE {alias}.code = '{waiting_payment}' \
-            AND cause.tenant_id = {alias}.tenant_id \
-            AND cause.channel = {alias}.channel \
-            AND cause.external_order_id = {alias}.external_order_id \
+            WHERE issues.code = '{waiting_payment}' \
+            AND cause.tenant_id = issues.tenant_id \
+            AND cause.channel = issues.channel \
+            AND cause.external_order_id = issues.external_order_id \
             AND cause.status IN ('rejected', 'accepted') \
             AND cause.given_up_at IS NULL)"
-    )
+    ))
 }
 
-/// Loads the whole entry of each of these issues, with three queries for all of them together.
-fn load_entries(
+/// Adds to each row what is known of its order, with three queries for all rows together.
+fn with_their_orders(
     db: &mut Db,
     tenant_id: &TenantId,
-    representatives: &[IssueRow],
-) -> Result<Vec<ShopIssues>, DbError> {
-    let channels: BTreeSet<&str> = representatives
-        .iter()
-        .map(|row| row.channel.as_str())
-        .collect();
-    let external_ids: Vec<&str> = representatives
+    rows: Vec<IssueRow>,
+) -> Result<Vec<StoredIssue>, DbError> {
+    if rows.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let channels: BTreeSet<&str> = rows.iter().map(|row| row.channel.as_str()).collect();
+    let external_ids: Vec<&str> = rows
         .iter()
         .filter_map(|row| row.external_order_id.as_deref())
         .collect();
+    let order_ids = load_order_ids(db, tenant_id, &channels, &external_ids)?;
+    let with_waiting_refund = orders_with_waiting_refund(db, tenant_id, &external_ids)?;
 
-    let mut open_rows: Vec<IssueRow> = on_db!(&mut *db, conn => Unprepared(issues::table
+    let mut stored = Vec::new();
+    for row in rows {
+        let order = (row.channel.clone(), row.external_order_id.clone());
+        let is_waiting_payment = row.code == IssueCode::PaymentAwaitingRefund;
+        let summary = row.summary.as_deref().map(serde_json::from_str::<Summary>);
+
+        stored.push(StoredIssue {
+            issue: row.issue()?,
+            issue_id: row.issue_id,
+            since: row.created_at,
+            channel: row.channel,
+            external_order_id: row.external_order_id,
+            order_id: order_ids.get(&order).cloned(),
+            summary: summary.and_then(Result::ok).unwrap_or_default(),
+            waits_for_refund: is_waiting_payment && with_waiting_refund.contains(&order),
+        });
+    }
+    Ok(stored)
+}
+
+/// Those of these orders that have an open issue about a refund which waits for its details.
+fn orders_with_waiting_refund(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    external_ids: &[&str],
+) -> Result<HashSet<ChannelAndExternalId>, DbError> {
+    let found: Vec<ChannelAndExternalId> = on_db!(db, conn => Unprepared(issues::table
         .filter(issues::tenant_id.eq(tenant_id))
         .filter(is_open())
-        .filter(issues::external_order_id.eq_any(&external_ids))
-        .select(IssueRow::as_select()))
+        .filter(issues::external_order_id.eq_any(external_ids))
+        .filter(issues::code.eq(IssueCode::RefundAwaitingDetails))
+        .select((issues::channel, issues::external_order_id)))
         .load(conn))?;
-    // Issues about refunds are less urgent, so they come last. Otherwise the oldest comes first.
-    open_rows.sort_by_key(|row| (row.code.is_about_refund(), row.created_at));
 
-    let order_ids = load_order_ids(db, tenant_id, &channels, &external_ids)?;
-
-    representatives
-        .iter()
-        .map(|representative| assemble_entry(representative, &open_rows, &order_ids))
-        .collect()
+    Ok(found.into_iter().collect())
 }
 
 /// Finds our ids of the orders that issues name by these channels and external ids.
@@ -270,46 +234,4 @@ fn load_order_ids(
         .load(conn))?;
 
     Ok(by_external_id.into_iter().chain(by_own_id).collect())
-}
-
-/// Builds the entry that an issue represents. `open_rows` and `order_ids` cover several orders, and
-/// the entry takes what belongs to its own.
-fn assemble_entry(
-    representative: &IssueRow,
-    open_rows: &[IssueRow],
-    order_ids: &HashMap<ChannelAndExternalId, OrderId>,
-) -> Result<ShopIssues, DbError> {
-    let channel = &representative.channel;
-    let external_order_id = &representative.external_order_id;
-
-    let mut rows: Vec<&IssueRow> = open_rows
-        .iter()
-        .filter(|row| row.channel == *channel && row.external_order_id == *external_order_id)
-        .collect();
-    // No rows were loaded for an issue about the shop as a whole, or for an order whose issues are
-    // all closed. The representative is then the entry's only issue.
-    if rows.is_empty() {
-        rows.push(representative);
-    }
-
-    let issues = rows
-        .iter()
-        .map(|row| row.issue())
-        .collect::<Result<Vec<Issue>, DbError>>()?;
-    let first_readable_summary = rows
-        .iter()
-        .filter_map(|row| row.summary.as_deref())
-        .find_map(|json| serde_json::from_str::<Summary>(json).ok());
-    let order_id = order_ids.get(&(channel.clone(), external_order_id.clone()));
-
-    Ok(ShopIssues {
-        since: representative.created_at,
-        issue_id: representative.issue_id.clone(),
-        newest: representative.code,
-        channel: channel.clone(),
-        external_order_id: external_order_id.clone(),
-        order_id: order_id.cloned(),
-        issues,
-        summary: first_readable_summary.unwrap_or_default(),
-    })
 }

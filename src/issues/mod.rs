@@ -1,13 +1,14 @@
 //! Issues: everything that needs an operator, as one list for the API, the desk and the metrics.
 //!
 //! The list has two sources. [`dead_letters`] are derived from the state of messages and orders. An
-//! [`Issue`] about a shop or an order is a row of the table `issues`, and [`entries`] groups those
-//! rows by order. The table in `class.rs` says how the service treats each [`IssueCode`].
+//! [`Issue`] about a shop or an order is a row of the table `issues`, and [`entries`] reads the open
+//! rows. The table in `class.rs` says how the service treats each [`IssueCode`].
 //!
 //! [`health`] reports on the connections.
 
 use crate::db::{Db, DbError, Timestamp};
-use crate::id::TenantId;
+use crate::id::{OrderId, TenantId};
+use crate::store::order::excerpt;
 
 mod choice;
 mod class;
@@ -32,7 +33,7 @@ pub use choice::Choice;
 pub(crate) use choice::{PAYS_AFTER_ALL, TAKEN_BACK};
 pub use code::IssueCode;
 use dead_letters::{DeadLetter, DeadLetterCursor};
-pub use entries::{ShopIssues, open_of_order, order_of};
+pub use entries::{StoredIssue, find_open, open_of_order};
 pub use issue::{Issue, Params, refund_subject};
 pub use list::IssueList;
 pub use of_inbox::{on_cancel_rejected, raise, raise_once_per_shop, replace};
@@ -40,35 +41,42 @@ pub use order_form::OrderForm;
 pub use question::Answer;
 pub(crate) use rechecks::recheck_shop;
 pub use rechecks::{changed_orders, recheck, recheck_if};
-pub use resolution::{
-    IssueResolution, acceptance, answer_about_shop, booked_by_closing, close_question,
-    open_question, resolve,
-};
+pub use resolution::{IssueResolution, acceptance, booked_by_closing, resolve};
 pub use stored::{IssueState, exists_for, of_order, orders_with};
 pub use text::Wording;
 
-/// An entry of the list, from either source.
+/// An issue of the list, from either source.
 #[derive(Clone, Debug)]
 pub enum OpenIssue {
     /// A message that the outbox does not send again by itself.
     DeadLetter(DeadLetter),
-    /// The open issues of one order, or one issue about a shop as a whole.
-    Shop(ShopIssues),
+    /// An issue about an order, or about a shop as a whole.
+    Stored(StoredIssue),
 }
 
 impl OpenIssue {
-    /// The entry's position in the list: since when it has waited, and the id to resolve it by.
+    /// The issue's position in the list: since when it has waited, and its id. The id of a dead
+    /// letter is that of its operation.
     #[must_use]
     pub fn position(&self) -> (Timestamp, &str) {
         match self {
             OpenIssue::DeadLetter(dead_letter) => (dead_letter.since, &dead_letter.operation_id),
-            OpenIssue::Shop(entry) => (entry.since, &entry.issue_id),
+            OpenIssue::Stored(stored) => (stored.since, &stored.issue_id),
+        }
+    }
+
+    /// Our id of the issue's order. `None` unless the issue is about an order that the service has.
+    #[must_use]
+    pub fn order_id(&self) -> Option<&OrderId> {
+        match self {
+            OpenIssue::DeadLetter(dead_letter) => Some(&dead_letter.order_id),
+            OpenIssue::Stored(stored) => stored.order_id.as_ref(),
         }
     }
 }
 
-/// Up to `limit` entries of a tenant, newest first. `after` is the
-/// [position](OpenIssue::position) of the last entry of the previous page.
+/// Up to `limit` issues of a tenant, newest first. `after` is the
+/// [position](OpenIssue::position) of the last issue of the previous page.
 pub fn list(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -82,43 +90,54 @@ pub fn list(
 
     // Either source could fill the page alone, so each is asked for a whole page.
     let dead_letters = dead_letters::list(db, tenant_id, cursor.as_ref(), limit)?;
-    let shop_entries = entries::list(db, tenant_id, after, limit)?;
+    let stored = entries::list(db, tenant_id, after, limit)?;
 
     let mut page = Vec::new();
     page.extend(dead_letters.into_iter().map(OpenIssue::DeadLetter));
-    page.extend(shop_entries.into_iter().map(OpenIssue::Shop));
+    page.extend(stored.into_iter().map(OpenIssue::Stored));
 
     page.sort_unstable_by(|one, other| one.position().cmp(&other.position()).reverse());
     page.truncate(usize::try_from(limit).unwrap_or_default());
     Ok(page)
 }
 
-/// Separates entries by their source, and keeps their sequence within each source.
+/// How many of these issues, from the first on, fit on one page together with their orders.
+pub fn fitting(db: &mut Db, tenant_id: &TenantId, issues: &[OpenIssue]) -> Result<usize, DbError> {
+    let no_order = OrderId::default();
+    let order_ids: Vec<&OrderId> = issues
+        .iter()
+        .map(|issue| issue.order_id().unwrap_or(&no_order))
+        .collect();
+
+    excerpt::fitting(db, tenant_id, &order_ids)
+}
+
+/// Separates issues by their source, and keeps their sequence within each source.
 #[must_use]
-pub fn split(issues: Vec<OpenIssue>) -> (Vec<DeadLetter>, Vec<ShopIssues>) {
+pub fn split(issues: Vec<OpenIssue>) -> (Vec<DeadLetter>, Vec<StoredIssue>) {
     let mut dead_letters = Vec::new();
-    let mut shop_entries = Vec::new();
+    let mut stored = Vec::new();
 
     for issue in issues {
         match issue {
             OpenIssue::DeadLetter(dead_letter) => dead_letters.push(dead_letter),
-            OpenIssue::Shop(entry) => shop_entries.push(entry),
+            OpenIssue::Stored(issue) => stored.push(issue),
         }
     }
 
-    (dead_letters, shop_entries)
+    (dead_letters, stored)
 }
 
 /// The size of a tenant's list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// The number of entries.
+    /// The number of issues.
     pub count: i64,
-    /// Since when the oldest entry has waited.
+    /// Since when the oldest issue has waited.
     pub oldest: Option<Timestamp>,
 }
 
-/// Counts the entries of a tenant's list, and finds the oldest. The count stops at `most`.
+/// Counts the issues of a tenant's list, and finds the oldest. The count stops at `most`.
 pub fn tally(db: &mut Db, tenant_id: &TenantId, most: i64) -> Result<Tally, DbError> {
     let mut waiting_since = dead_letters::oldest(db, tenant_id, most)?;
     waiting_since.extend(entries::oldest(db, tenant_id, most)?);
@@ -132,10 +151,10 @@ pub fn tally(db: &mut Db, tenant_id: &TenantId, most: i64) -> Result<Tally, DbEr
     })
 }
 
-/// How many entries of a tenant's list are only about refunds. The customer already has the money,
-/// so these entries are less urgent.
+/// How many issues of a tenant's list are about refunds. The customer already has the money, so
+/// these issues are less urgent.
 pub fn count_refunds(db: &mut Db, tenant_id: &TenantId) -> Result<i64, DbError> {
     let dead_letters = dead_letters::count_refunds(db, tenant_id)?;
-    let orders = entries::count_only(db, tenant_id, IssueCode::is_about_refund)?;
-    Ok(dead_letters + orders)
+    let stored = entries::count(db, tenant_id, IssueCode::is_about_refund)?;
+    Ok(dead_letters + stored)
 }

@@ -14,7 +14,7 @@ use crate::db::schema::issues;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::store::order::OrderRow;
-use crate::store::shop::events::{self, of_order};
+use crate::store::shop::events::of_order;
 use crate::store::shop::{OrderKey, Shop};
 use crate::{on_db, text_enum};
 
@@ -59,7 +59,7 @@ impl IssueRow {
     ) -> IssueRow {
         IssueRow {
             tenant_id: tenant_id.clone(),
-            issue_id: events::new_id(),
+            issue_id: format!("iss_{}", uuid::Uuid::now_v7().simple()),
             channel: channel.to_owned(),
             external_order_id: None,
             code: issue.code,
@@ -98,16 +98,6 @@ impl IssueRow {
     /// parameters are.
     pub(super) fn is(&self, issue: &Issue) -> bool {
         self.code == issue.code && self.subject == issue.subject
-    }
-
-    /// The key of the issue's order. `None` if the issue is about the shop as a whole.
-    pub(super) fn order_key(&self) -> Option<OrderKey> {
-        let external_order_id = self.external_order_id.as_deref()?;
-        Some(OrderKey::new(
-            &self.tenant_id,
-            &self.channel,
-            external_order_id,
-        ))
     }
 }
 

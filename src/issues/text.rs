@@ -323,8 +323,9 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         C::PaymentAwaitingRefund => (
             "The payment waits, because its amount depends on the date of a refund, which the shop \
              has not told yet.",
-            "Book nothing by hand: the payment follows when the shop responds. If this issue \
-             stays, ask your administrator to check the connection to the shop.",
+            "Do not book the payment by hand: it follows when the shop responds, or when you close \
+             the issue of that refund. If this issue stays, ask your administrator to check the \
+             connection to the shop.",
         ),
         C::PaymentMismatch => (
             "The payment in the shop{amount} is more than the order's total here, or is in another \

@@ -148,8 +148,7 @@ pub fn read(db: &mut Db) -> Result<Vec<Sample>, DbError> {
 
 /// The differences, verdicts and debts of a tenant with this label.
 fn books(db: &mut Db, tenant_id: &TenantId, tenant: &str) -> Result<Vec<Sample>, DbError> {
-    let differences =
-        issues::entries::count_only(db, tenant_id, IssueCode::is_difference_in_figures)?;
+    let differences = issues::entries::count(db, tenant_id, IssueCode::is_difference_in_figures)?;
     let mut samples = vec![sample(
         &gauge::STUCK_DIFFERENCES,
         [tenant.to_owned()],

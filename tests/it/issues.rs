@@ -12,11 +12,13 @@ use support::orders::with;
 use support::relay::{ManualRelay, create, shop_with};
 use support::world::{World, on_both_databases};
 
-/// The entries of the list, without the times.
+/// The dead letters and rejected orders of the list, without their times and links.
 pub async fn list(shop: &Caller) -> Vec<Value> {
     let mut page = shop.get("/v1/issues").await.expect(200).json();
     assert_eq!(page["nextCursor"], Value::Null);
-    let entries = page["stuck"].as_array_mut().expect("a page has entries");
+
+    let entries = page["issues"].as_array_mut().expect("a page has entries");
+    entries.retain(|entry| entry["operationId"].is_string());
     for entry in &mut *entries {
         assert!(entry["since"].take().is_string());
         entry
@@ -45,16 +47,18 @@ on_both_databases! {
         let mut found = list(&shop).await;
         let unresolved = found.remove(0);
         assert!(unresolved["unknownSince"].is_string(), "a retry may make a second one: {unresolved}");
-        assert_eq!((&unresolved["reason"], &unresolved["orderId"]), (&json!("unresolved"), &unknown["orderId"]));
+        assert_eq!((&unresolved["code"], &unresolved["orderId"]), (&json!("outcome_unknown"), &unknown["orderId"]));
         assert_eq!(unresolved["operationId"], unknown["operationId"]);
         assert_eq!((&unresolved["reference"], &unresolved["externalOrderNumber"]), (&unknown["orderId"], &json!("2026-17")));
         assert_eq!((&unresolved["kind"], &unresolved["lastOutcome"]), (&json!("order.created"), &json!("unknown")));
         let rejection = json!({
-            "reason": "refused", "code": "order_rejected", "orderId": rejected, "reference": "web/refused", "externalOrderNumber": null,
+            "issueId": of_rejected, "code": "order_rejected", "orderId": rejected, "reference": "web/refused", "externalOrderNumber": null,
+            "channel": "web", "externalOrderId": "refused", "customer": null, "amount": null, "shopLink": null, "answers": [],
             "operationId": of_rejected, "kind": "order.created", "lastOutcome": "refused", "detail": "the ERP returned 422: the ERP's own words", "unknownSince": null,
         });
         let held_back = json!({
-            "reason": "unresolved", "code": "order_not_exported", "orderId": rejected, "reference": "web/refused", "externalOrderNumber": null,
+            "issueId": payment["operationId"], "code": "order_not_exported", "orderId": rejected, "reference": "web/refused", "externalOrderNumber": null,
+            "channel": "web", "externalOrderId": "refused", "customer": null, "amount": null, "shopLink": null, "answers": [],
             "operationId": payment["operationId"], "kind": "payment.received", "lastOutcome": null, "detail": "it was not sent, because the ERP does not have its order", "unknownSince": null,
         });
         assert_eq!(found, [rejection], "the payment only waits for its order");
@@ -75,7 +79,7 @@ on_both_databases! {
         let (mut found, mut query) = (Vec::new(), "limit=2".to_owned());
         loop {
             let page = shop.get(&format!("/v1/issues?{query}")).await.expect(200).json();
-            let entries = page["stuck"].as_array().expect("a page has entries").iter();
+            let entries = page["issues"].as_array().expect("a page has entries").iter();
             found.extend(entries.map(|entry| entry["orderId"].as_str().expect("an id").to_owned()));
             let Some(cursor) = page["nextCursor"].as_str() else { break };
             query = format!("limit=2&cursor={cursor}");
@@ -94,6 +98,32 @@ on_both_databases! {
         assert_eq!(world.shop().get("/v1/issues").await.expect(403).error(), "Forbidden");
         let other = world.caller("other", "desk", &["operations:read"]);
         assert_eq!(list(&other).await, Vec::<Value>::new());
+    }
+
+    async fn a_dead_letter_is_resolved_through_its_operation(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        erp.script(&[Step::Cut, Step::Status(422)]);
+        create(&shop, "1").await;
+        create(&shop, "2").await;
+        relay.drain(&world).await;
+
+        let page = shop.get("/v1/issues").await.expect(200).json();
+        let issues = page["issues"].as_array().expect("a list");
+        assert_eq!(issues.len(), 2, "{page}");
+        for issue in issues {
+            let issue_id = issue["issueId"].as_str().expect("an id");
+            let operation = issue["links"]["operation"].as_str().expect("a path");
+
+            let done = json!({"outcome": "done", "reason": "entered by hand"});
+            let rejection = shop.post(&format!("/v1/issues/{issue_id}/resolve"), issue_id, &done).await.expect(409);
+            assert_eq!(rejection.error(), "ResolutionNotApplicable");
+            assert!(rejection.text().contains(&format!("POST {operation}/resolve")), "{}", rejection.text());
+
+            let abandoned = json!({"outcome": "abandoned", "reason": "a test order"});
+            shop.post(&format!("{operation}/resolve"), issue_id, &abandoned).await.expect(200);
+        }
+        assert_eq!(list(&shop).await, Vec::<Value>::new());
     }
 
     async fn abandoned_entries_are_not_listed(world: World) {

@@ -214,7 +214,7 @@ fn readme_commands_return_the_documented_responses() {
         r#"{"status":"accepted","orderId":"ord_"#.to_owned(),
         format!(r#"{{"orders":[{{"orderId":"{order_id}""#),
         format!(r#"{{"orderId":"{order_id}""#),
-        r#"{"stuck":[]"#.to_owned(),
+        r#"{"issues":[]"#.to_owned(),
     ];
     let commands = short_commands(README);
     assert_eq!(

@@ -5,7 +5,7 @@ use actix_web::HttpResponse;
 use askama::Template;
 
 use super::dead_letter_view::DeadLetterView;
-use super::shop_view::ShopIssuesView;
+use super::stored_view::StoredIssueView;
 use crate::commands::Command;
 use crate::commands::retry_operation::RetryOperation;
 use crate::desk::command::{self, is_done_or_unnecessary, key_for};
@@ -14,7 +14,6 @@ use crate::desk::issues;
 use crate::desk::layout::{Layout, with_done};
 use crate::desk::request::{DeskContext, html, redirect};
 use crate::id::OrderId;
-use crate::issues::Issue;
 use crate::problem::{Code, Problem};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -31,7 +30,7 @@ struct Selected {
     number: String,
     customer: String,
     summary: String,
-    technical_texts: Vec<String>,
+    technical_text: Option<String>,
     target: Target,
     is_difference: bool,
     /// Why the action does not apply to it.
@@ -41,7 +40,7 @@ struct Selected {
 /// What a command is about.
 enum Target {
     Operation { operation_id: String, since: String },
-    ShopIssue { issue_id: String },
+    Issue { issue_id: String },
 }
 
 #[derive(Template)]
@@ -144,14 +143,13 @@ async fn submit(context: &DeskContext, action: Action, issue: &Selected) -> Resu
             )
             .await
         }
-        (Target::ShopIssue { issue_id }, _) => {
+        (Target::Issue { issue_id }, _) => {
             let outcome = match action {
                 Action::Retry => "again",
                 Action::Close if issue.is_difference => "accept",
                 Action::Close => "done",
             };
-            command::resolve_shop_issue(context, &key_for(context, issue_id), issue_id, outcome)
-                .await
+            command::resolve_issue(context, &key_for(context, issue_id), issue_id, outcome).await
         }
     }
 }
@@ -172,7 +170,7 @@ async fn selection(context: &DeskContext) -> Result<(Layout, Action, Vec<Selecte
     let gateways = context.gateways();
     let read =
         context.read_with_layout(move |db, tenant_id| issues::newest(db, tenant_id, &gateways));
-    let (layout, (dead_letters, shop_issues)) = read.await?;
+    let (layout, (dead_letters, stored_issues)) = read.await?;
 
     let tokens: Vec<&str> = context.values("issue").collect();
     let token_of = |issue: &DeadLetterView| {
@@ -184,10 +182,10 @@ async fn selection(context: &DeskContext) -> Result<(Layout, Action, Vec<Selecte
         .iter()
         .filter_map(|issue| Some(of_dead_letter(issue, token_of(issue)?, action)))
         .collect();
-    let shop_issues = shop_issues
+    let stored_issues = stored_issues
         .iter()
         .filter(|issue| tokens.contains(&issue.open.issue_id.as_str()));
-    selected.extend(shop_issues.map(|issue| of_shop_issues(issue, action)));
+    selected.extend(stored_issues.map(|issue| of_stored_issue(issue, action)));
     Ok((layout, action, selected))
 }
 
@@ -207,7 +205,7 @@ fn of_dead_letter(issue: &DeadLetterView, token: &str, action: Action) -> Select
         number: issue.order.number.clone(),
         customer: issue.order.customer.clone(),
         summary: issue.summary(),
-        technical_texts: vec![issue.dead_letter.detail.clone()],
+        technical_text: Some(issue.dead_letter.detail.clone()),
         is_difference: false,
         target: Target::Operation {
             operation_id: issue.dead_letter.operation_id.clone(),
@@ -217,7 +215,7 @@ fn of_dead_letter(issue: &DeadLetterView, token: &str, action: Action) -> Select
     }
 }
 
-fn of_shop_issues(issue: &ShopIssuesView, action: Action) -> Selected {
+fn of_stored_issue(issue: &StoredIssueView, action: Action) -> Selected {
     let obstacle = match action {
         Action::Retry if !issue.allows_recheck => {
             Some("There is nothing to retry. Close it when it is dealt with.")
@@ -225,14 +223,14 @@ fn of_shop_issues(issue: &ShopIssuesView, action: Action) -> Selected {
         Action::Close if issue.is_being_retried() => {
             Some("It is retried automatically, and closing would discard it.")
         }
-        Action::Close if !issue.questions().is_empty() && issue.open.order_id.is_none() => {
-            Some("It has a question. Answer it in the list of issues.")
+        Action::Close if issue.is_question() && issue.open.order_id.is_none() => {
+            Some("It is a question. Answer it in the list of issues.")
         }
-        Action::Close if !issue.questions().is_empty() => {
-            Some("It has a question. Answer it on the order's page.")
+        Action::Close if issue.is_question() => {
+            Some("It is a question. Answer it on the order's page.")
         }
-        Action::Close if issue.has_difference() && !issue.is_difference() => {
-            Some("It has a difference and another issue. Decide on the order's page.")
+        Action::Close if issue.open.waits_for_refund => {
+            Some("The payment is sent by itself once the issue of its refund has ended.")
         }
         Action::Close if issue.is_unpaid() => {
             Some("Closing would let it ship unpaid. Decide on the order's page.")
@@ -248,16 +246,10 @@ fn of_shop_issues(issue: &ShopIssuesView, action: Action) -> Selected {
             issue.number.clone()
         },
         customer: issue.customer.clone(),
-        summary: issue
-            .open
-            .issues
-            .iter()
-            .map(Issue::main_text)
-            .collect::<Vec<_>>()
-            .join(" "),
-        technical_texts: issue.technical_texts(),
+        summary: issue.open.issue.main_text(),
+        technical_text: issue.open.issue.technical_text(),
         is_difference: issue.is_difference(),
-        target: Target::ShopIssue {
+        target: Target::Issue {
             issue_id: issue.open.issue_id.clone(),
         },
         obstacle,

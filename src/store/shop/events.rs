@@ -90,8 +90,8 @@ impl Event {
     }
 }
 
-/// A new id of an event or an issue. The API calls both `deliveryId`.
-pub(crate) fn new_id() -> String {
+/// A new id of an event.
+fn new_id() -> String {
     format!("dlv_{}", uuid::Uuid::now_v7().simple())
 }
 

@@ -64,7 +64,7 @@ gauges! {
         ["tenant"], i64::saturating_add;
     /// Issues about differences, which have an alert of their own.
     STUCK_DIFFERENCES = "orders_stuck_differences",
-        "Issues that concern only amounts or quantities which differ in the ERP.",
+        "Issues that concern amounts or quantities which differ in the ERP.",
         ["tenant"], i64::saturating_add;
     /// The results of the comparison with the ERP.
     VERDICTS = "orders_verdicts",

@@ -115,12 +115,12 @@ pub fn plan(known: &Announced, facts: &TenantFacts) -> Option<(Notification, Ann
     })
 }
 
-/// Whether a check against the ERP can have raised the entry's newest issue.
+/// Whether a check against the ERP can have raised the issue.
 fn is_finding(issue: &OpenIssue) -> bool {
-    let OpenIssue::Shop(entry) = issue else {
+    let OpenIssue::Stored(stored) = issue else {
         return false;
     };
-    entry.newest.is_found_by_erp_check()
+    stored.issue.code.is_found_by_erp_check()
 }
 
 /// Whether a stock sync fails because of an outage of its ERP or its shop. That includes an outage
@@ -197,7 +197,7 @@ fn attention(facts: &TenantFacts) -> News {
                 }
                 None => dead_letter.code().as_str().replace('_', " "),
             },
-            OpenIssue::Shop(entry) => entry.code().as_str().replace('_', " "),
+            OpenIssue::Stored(stored) => stored.issue.code.as_str().replace('_', " "),
         };
         *causes.entry(cause).or_default() += 1;
     }
@@ -223,7 +223,7 @@ mod tests {
     use super::*;
     use crate::connectors::MessageType;
     use crate::issues::dead_letters::{DeadLetter, Reason};
-    use crate::issues::{Issue, IssueCode, ShopIssues};
+    use crate::issues::{Issue, IssueCode, StoredIssue};
     use crate::outbox::Kind;
     use crate::store::connection::outcome::Outcome;
 
@@ -332,14 +332,14 @@ mod tests {
     }
 
     fn difference(minute: u64) -> OpenIssue {
-        OpenIssue::Shop(ShopIssues {
+        OpenIssue::Stored(StoredIssue {
             since: at(minute),
             issue_id: String::new(),
-            newest: IssueCode::NetSaleDiffers,
             channel: String::new(),
             external_order_id: None,
             order_id: None,
-            issues: vec![Issue::new(IssueCode::NetSaleDiffers)],
+            issue: Issue::new(IssueCode::NetSaleDiffers),
+            waits_for_refund: false,
             summary: connector::shop::Summary::default(),
         })
     }

@@ -158,20 +158,27 @@ impl<'a> Shop<'a> {
         self.world.caller(TENANT, "operator", &scopes)
     }
 
-    /// What the API lists for the order, or else for the connection.
-    async fn listed_issue(&self) -> Value {
+    /// What the API lists for the order, or else for the connection. The newest issue is the first.
+    async fn listed_issues(&self) -> Vec<Value> {
         let page = self.operator().get("/v1/issues").await.expect(200).json();
-        let entries = page["deliveries"].as_array().expect("a list");
+        let issues = page["issues"].as_array().expect("a list");
 
-        let about = |order: Value| entries.iter().find(|one| one["externalOrderId"] == order);
-        let entry = about(json!(self.number())).or_else(|| about(Value::Null));
-        entry.cloned().unwrap_or_default()
+        let about = |order: Value| -> Vec<Value> {
+            let of_order = issues.iter().filter(|one| one["externalOrderId"] == order);
+            of_order.cloned().collect()
+        };
+        let of_order = about(json!(self.number()));
+        if of_order.is_empty() {
+            return about(Value::Null);
+        }
+        of_order
     }
 
-    /// Asserts that the text of that issue has these parts.
+    /// Asserts that the texts of those issues have these parts.
     async fn expect_advice(&self, parts: &[&str]) {
-        let issue = self.listed_issue().await;
-        let text = issue["detail"].as_str().unwrap_or_default();
+        let issues = self.listed_issues().await;
+        let details = issues.iter().filter_map(|issue| issue["detail"].as_str());
+        let text = details.collect::<Vec<_>>().join(" ");
 
         for part in parts {
             assert!(text.contains(part), "{part}: {text}");
@@ -184,10 +191,10 @@ impl<'a> Shop<'a> {
             .await;
     }
 
-    /// An operator resolves the order's issue.
+    /// An operator resolves the order's newest issue.
     async fn resolve(&self, decision: &Value) {
-        let issue = self.listed_issue().await;
-        let id = issue["deliveryId"].as_str().expect("there is an issue");
+        let issues = self.listed_issues().await;
+        let id = issues[0]["issueId"].as_str().expect("an id");
 
         let path = format!("/v1/issues/{id}/resolve");
         let key = format!("decision-{}", self.world.count("operations"));

@@ -238,7 +238,7 @@ on_postgres! {
         assert_eq!(state("short").await, is("shipped", &["refunded_goods_unclear"]));
         let operator = world.caller(TENANT, "operator", &["operations:read", "operations:manage"]);
         let listed = operator.get("/v1/issues").await.expect(200).json();
-        let question = listed["deliveries"][0]["deliveryId"].as_str().expect("an id");
+        let question = listed["issues"][0]["issueId"].as_str().expect("an id");
         let answer = json!({"outcome": "answer", "answer": "unshipped"});
         operator.post(&format!("/v1/issues/{question}/resolve"), "answer", &answer).await.expect(200);
         assert_eq!(state("short").await, is("shipped", &[]));

@@ -235,10 +235,41 @@ on_both_databases! {
         assert_eq!(values(&issues, "outcome"), ["answer", "again"]);
 
         let path = format!("/desk/issues/{}/resolve", values(&issues, "issue")[0]);
-        let form = [("key", "voucher"), ("outcome", "answer"), ("subject", values(&issues, "subject")[0]), ("answer", "never")];
+        let form = [("key", "voucher"), ("outcome", "answer"), ("answer", "never")];
         fixture.operator.post(&path, &form).await.expect(303);
         assert_eq!(world.count("issues WHERE state = 'open'"), 0);
         assert_shows(&fixture.operator.page("/desk/audit-log").await, &["question answered: It will not be returned"]);
+    }
+
+    async fn closing_another_issue_of_the_order_accepts_no_underpayment(world: World) {
+        let fixture = Fixture::new(&world).await;
+        submit::<AmendOrder>(&world, &fixture.order_id, &mugs(5)).await;
+        let clerk = world.caller(TENANT, "clerk", &["operations:manage"]);
+
+        for way in ["button", "selection", "api"] {
+            let issue_id = format!("iss_{way}");
+            world.database().execute(&format!(
+                "INSERT INTO issues (tenant_id, issue_id, channel, external_order_id, code, subject, params, state, created_at, checked_at) \
+                 SELECT tenant_id, '{issue_id}', channel, external_order_id, 'parcel_not_recorded', '{way}', '{{}}', 'open', created_at, checked_at \
+                 FROM issues WHERE code = 'payment_due'"
+            ));
+            let form = format!("/desk/issues/{issue_id}/resolve");
+            assert_shows(&fixture.operator.page("/desk/issues").await, &["2 issues need attention", &form]);
+            assert_shows(&fixture.page().await, &["Done: ship unpaid", &form]);
+
+            if way == "button" {
+                fixture.operator.post(&form, &[("outcome", "done"), ("reason", "entered")]).await.expect(303);
+            } else if way == "selection" {
+                let selection = [("action", "close"), ("issue", &issue_id), ("reason", "entered")];
+                fixture.operator.post("/desk/issues/apply", &selection).await.expect(303);
+            } else {
+                let done = json!({"outcome": "done", "reason": "entered"});
+                clerk.post(&format!("/v1/issues/{issue_id}/resolve"), way, &done).await.expect(200);
+            }
+
+            assert_eq!(world.rows("SELECT code FROM issues WHERE state = 'open'"), [json!({"code": "payment_due"})], "{way}");
+            assert_eq!(fixture.balance().await["mayShip"], false, "{way}");
+        }
     }
 
     async fn shipping_unpaid_is_a_decision_of_its_own(world: World) {
@@ -280,9 +311,11 @@ on_both_databases! {
         // The answer is part of the API, like the refund.
         let clerk = world.caller(TENANT, "clerk", &["operations:manage", "operations:read"]);
         let issues = clerk.get("/v1/issues").await.expect(200).json();
-        let entry = &issues["deliveries"][0];
-        assert_eq!(entry["questions"][0]["answers"], json!(["shipped", "unshipped"]), "{issues}");
-        let path = format!("/v1/issues/{}/resolve", entry["deliveryId"].as_str().expect("an id"));
+        let entry = &issues["issues"][0];
+        assert_eq!(entry["answers"], json!(["shipped", "unshipped"]), "{issues}");
+        let path = format!("/v1/issues/{}/resolve", entry["issueId"].as_str().expect("an id"));
+        let about_another = json!({"outcome": "answer", "answer": "shipped", "subject": "another refund"});
+        clerk.post(&path, "another", &about_another).await.expect(409);
         let answer = json!({"outcome": "answer", "answer": "shipped"});
         clerk.post(&path, "broken", &answer).await.expect(200);
 

@@ -111,16 +111,19 @@ on_both_databases! {
         let [first, second] = exported(&world, ["Ada", "Bob"]).await;
         world.database().execute("UPDATE orders SET paid_amount = '40'");
         let operator = Operator::new(&world).await;
-        for (order_id, outcome, left) in [(&first, "accept", "paid_not_refunded"), (&second, "done", "net_sale_differs")] {
+        let [difference, refund] = ["net_sale_differs", "paid_not_refunded"];
+        for (order_id, outcome, closed, left) in [(&first, "accept", difference, refund), (&second, "done", refund, difference)] {
             check(&world, order_id, "INV/1", "27");
-            let open = || world.rows(&format!("SELECT code FROM issues WHERE state = 'open' AND external_order_id = '{order_id}'"));
-            let page = operator.page("/desk/issues").await;
-            let issue_id = values(&page, "issue")[0];
-            operator.post("/desk/issues/apply", &[("action", "close"), ("issue", issue_id), ("reason", "all")]).await.expect(303);
-            assert_eq!(open().len(), 2);
-            let path = format!("/desk/issues/{issue_id}/resolve");
-            operator.post(&path, &[("outcome", outcome), ("reason", "agreed")]).await.expect(303);
-            assert_eq!(open(), [json!({"code": left})]);
+            let open = format!("issues WHERE state = 'open' AND external_order_id = '{order_id}'");
+            let path_of = |code: &str| {
+                let issue_id = world.rows(&format!("SELECT issue_id FROM {open} AND code = '{code}'"))[0]["issue_id"].take();
+                format!("/desk/issues/{}/resolve", issue_id.as_str().expect("an id"))
+            };
+
+            // Only a difference can be accepted.
+            operator.post(&path_of(refund), &[("outcome", "accept"), ("reason", "agreed")]).await.expect(409);
+            operator.post(&path_of(closed), &[("outcome", outcome), ("reason", "agreed")]).await.expect(303);
+            assert_eq!(world.rows(&format!("SELECT code FROM {open}")), [json!({"code": left})]);
         }
         assert_shows(&operator.page("/desk/audit-log").await, &["difference accepted"]);
     }

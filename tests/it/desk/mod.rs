@@ -310,7 +310,7 @@ on_either_database! {
         let reader = world.caller(TENANT, "reader", &["operations:read"]);
         let first = reader.get("/v1/issues").await.expect(200).json();
         let rest = reader.get(&format!("/v1/issues?cursor={}", first["nextCursor"].as_str().expect("there is more"))).await;
-        assert_eq!([first, rest.expect(200).json()].map(|page| page["stuck"].as_array().map(Vec::len)), [Some(2), Some(1)]);
+        assert_eq!([first, rest.expect(200).json()].map(|page| page["issues"].as_array().map(Vec::len)), [Some(2), Some(1)]);
         let person = world.caller(TENANT, "anna", &["operations:manage"]);
         for id in operations {
             assert!(person.post(&format!("/v1/operations/{id}/retry"), &id, &json!({})).await.status.is_success());
@@ -358,15 +358,15 @@ on_either_database! {
         let (browser, cookie) = signed_in(&world, &["orders:read", "operations:read", "operations:manage"]).await;
         world.database().execute(
             "INSERT INTO issues (tenant_id, issue_id, channel, external_order_id, code, subject, params, state, created_at, checked_at) \
-             SELECT tenant_id, 'dlv_1', 'web', '1042', 'refund_not_sent', '', '{\"detail\":\"Refunded <5>\"}', 'open', \
+             SELECT tenant_id, 'iss_1', 'web', '1042', 'refund_not_sent', '', '{\"detail\":\"Refunded <5>\"}', 'open', \
              created_at, created_at FROM tenants",
         );
         let page = desk_request(&browser, Method::GET, "/desk/issues", &cookie, &[]).await.expect(200).text();
-        for words in ["1 issue needs attention", "1042", "Refunded &#60;5&#62;", "/desk/issues/dlv_1/resolve"] {
+        for words in ["1 issue needs attention", "1042", "Refunded &#60;5&#62;", "/desk/issues/iss_1/resolve"] {
             assert!(page.contains(words), "{words} is not in {page}");
         }
         let form = [("key", "k"), ("outcome", "done"), ("reason", "credit note 118"), ("back", "/desk/issues")];
-        let answer = desk_request(&browser, Method::POST, "/desk/issues/dlv_1/resolve", &cookie, &form).await.expect(303);
+        let answer = desk_request(&browser, Method::POST, "/desk/issues/iss_1/resolve", &cookie, &form).await.expect(303);
         assert_eq!(answer.header("location"), Some("/desk/issues?done=resolve"));
         let page = desk_request(&browser, Method::GET, "/desk/issues", &cookie, &[]).await.expect(200).text();
         assert!(page.contains("Nothing needs attention."), "{page}");

@@ -346,11 +346,11 @@ on_either_database! {
         assert!(list.contains(">Partly paid<") && list.contains(">Shipped<"), "{list}");
     }
 
-    async fn a_shop_issue_shows_old_and_new_values_on_its_order(world: World) {
+    async fn an_issue_shows_old_and_new_values_on_its_order(world: World) {
         let (order_id, _) = create(&world.shop(), "7").await;
         world.database().execute(
             r#"INSERT INTO issues (tenant_id, issue_id, channel, external_order_id, code, subject, params, state, created_at, checked_at)
-               SELECT tenant_id, 'dlv_1', 'web', '7', 'order_changed', '',
+               SELECT tenant_id, 'iss_1', 'web', '7', 'order_changed', '',
                '{"changes":[{"field":"quantity","line":"Mug","old":"2","new":"3"}]}', 'open', created_at, created_at FROM tenants"#,
         );
         let operator = Operator::new(&world).await;
@@ -359,7 +359,7 @@ on_either_database! {
             assert!(page.contains("Quantity of Mug</th><td><del>2</del></td><td><ins>3</ins>"), "{page}");
         }
         assert!(operator.page("/desk/orders").await.contains("Needs attention"));
-        operator.post("/desk/issues/dlv_1/resolve", &[("outcome", "take")]).await.expect(400);
+        operator.post("/desk/issues/iss_1/resolve", &[("outcome", "take")]).await.expect(400);
     }
 
     async fn each_repair_needs_its_scope(world: World) {

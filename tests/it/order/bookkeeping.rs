@@ -78,12 +78,12 @@ impl<'a> PaidOrder<'a> {
         created["refundId"].as_str().expect("an id").to_owned()
     }
 
-    /// Resolves the order's entry in the list of issues, and returns the status of the response.
+    /// Resolves the newest issue, and returns the status of the response.
     async fn resolve(&self, body: Value) -> u16 {
         let scopes = ["operations:read", "operations:manage"];
         let operator = self.world.caller(TENANT, "operator", &scopes);
         let page = operator.get("/v1/issues").await.expect(200).json();
-        let issue_id = page["deliveries"][0]["deliveryId"].as_str().expect("an id");
+        let issue_id = page["issues"][0]["issueId"].as_str().expect("an id");
 
         let key = hex::encode(Sha256::digest(format!("{issue_id} {body}")));
         let path = format!("/v1/issues/{issue_id}/resolve");
@@ -554,8 +554,8 @@ on_either_database! {
 
         assert_eq!(order.check(&sale), "agrees refund_return_unknown");
         order.assert_issue_says(&["refund 7 (10.00 EUR)"]);
-        assert_eq!(order.resolve(json!({"outcome": "done", "reason": "tidy"})).await, 404);
-        assert_eq!(order.resolve(answer("same_money")).await, 404);
+        assert_eq!(order.resolve(json!({"outcome": "done", "reason": "tidy"})).await, 409);
+        assert_eq!(order.resolve(answer("same_money")).await, 409);
 
         assert_eq!(order.resolve(answer("none")).await, 200);
         assert_eq!(order.check(&sale), "agrees refund_not_returned");

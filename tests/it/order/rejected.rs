@@ -93,8 +93,8 @@ on_either_database! {
         assert_eq!(operation(&shop, &again).await["status"], "processing");
         relay.drain(&world).await;
         // The ERP rejects it once more: that is a new matter to decide, and the old one is decided.
-        let stuck = list(&shop).await;
-        assert!(stuck.iter().any(|stuck| stuck["reason"] == "refused" && stuck["operationId"] == again.as_str()), "{stuck:#?}");
+        let listed = list(&shop).await;
+        assert!(listed.iter().any(|issue| issue["code"] == "order_rejected" && issue["operationId"] == again.as_str()), "{listed:#?}");
         let late = shop.post(&format!("/v1/operations/{rejected}/retry"), "late", &json!({})).await.expect(409);
         assert_eq!(late.error(), "OperationNotUnresolved");
         decide(&shop, &again, "retry", json!({})).await.expect(200);

@@ -32,7 +32,7 @@ mod webhooks;
 use std::time::Duration;
 
 use order_service::db::LOCK_WAIT;
-use order_service::issues::{IssueResolution, ShopIssues};
+use order_service::issues::IssueResolution;
 use order_service::store::shop::retention;
 use serde_json::{Value, json};
 
@@ -76,7 +76,7 @@ fn text(world: &World) -> String {
             .expect("the database works");
     let text = entries
         .iter()
-        .map(ShopIssues::text)
+        .map(|stored| stored.issue.text())
         .collect::<Vec<_>>()
         .join("\n");
     println!("{text}");
@@ -91,13 +91,10 @@ fn resolve(world: &World, condition: &str, resolution: IssueResolution) {
     )) {
         let issue_id = row["issue_id"].as_str().expect("an id");
         db.transaction(LOCK_WAIT, |db| {
-            order_service::issues::resolve(
-                db,
-                TENANT,
-                issue_id,
-                resolution,
-                Duration::from_hours(1),
-            )
+            let Some(open) = order_service::issues::find_open(db, TENANT, issue_id)? else {
+                return Ok(false);
+            };
+            order_service::issues::resolve(db, TENANT, &open, resolution, Duration::from_hours(1))
         })
         .expect("the database works");
     }

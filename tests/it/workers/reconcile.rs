@@ -240,9 +240,9 @@ on_either_database! {
         shop.post("/v1/payments", "p", &payment).await.expect(201);
         relay.drain(&world).await;
         assert_eq!((operation(&shop, &operation_id).await["status"].clone(), erp.payments().len()), (json!("succeeded"), 0));
-        let stuck = list(&shop).await;
-        assert_eq!((stuck.len(), &stuck[0]["orderId"]), (1, &json!(order_id)));
-        let its_own = stuck[0]["operationId"].as_str().expect("an id");
+        let listed = list(&shop).await;
+        assert_eq!((listed.len(), &listed[0]["orderId"]), (1, &json!(order_id)));
+        let its_own = listed[0]["operationId"].as_str().expect("an id");
         assert_ne!(its_own, operation_id, "a final state never changes");
         let line = "the ERP has it; its operation is unresolved: do what its last attempt says, or resolve it as delivered; ERP number SO-1 here, SO-2 there";
         let (code, report, _) = reconcile(world.database(), &["--fix"]);

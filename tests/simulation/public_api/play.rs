@@ -524,18 +524,16 @@ impl Play<'_> {
         ServiceView::new(&order, &check, self.listed_issues())
     }
 
-    /// The code of each of the order's entries in the list of issues.
+    /// The code of each of the order's listed issues.
     fn listed_issues(&self) -> Vec<String> {
         let mut codes = Vec::new();
 
         let mut path = "/v1/issues?limit=100".to_owned();
         loop {
             let page = self.system.get(&path);
-            for list in ["stuck", "deliveries"] {
-                let entries = page[list].as_array().expect("a list").iter();
-                let of_order = entries.filter(|entry| entry["orderId"] == self.order_id);
-                codes.extend(of_order.map(|entry| text(&entry["code"])));
-            }
+            let issues = page["issues"].as_array().expect("a list").iter();
+            let of_order = issues.filter(|issue| issue["orderId"] == self.order_id);
+            codes.extend(of_order.map(|issue| text(&issue["code"])));
 
             let Some(cursor) = page["nextCursor"].as_str() else {
                 return codes;

@@ -34,7 +34,7 @@ fn whole(number: Decimal) -> i64 {
 /// Works on one issue. Returns whether there was any.
 pub async fn follow_advice(play: &mut Play<'_>) -> bool {
     let open = play.rows("code, issue_id", "issues WHERE state = 'open' AND");
-    // Closing an issue can close the order's others with it, so that comes last.
+    // A rejected change is closed by hand, so it waits for the issues that end by themselves.
     let rank = |issue: &&Value| {
         (
             issue["code"] == "change_rejected",

@@ -668,11 +668,15 @@ pub const REJECTIONS: &[Rejection] = &[
         &[AN_ORDER],
         post("/v1/operations/{operationId}/resolve", GIVEN_UP),
     ),
+    rejection("issuesResolve", Code::IssueNotOpen, &[AN_ORDER], DEALT_WITH),
     rejection(
         "issuesResolve",
-        Code::DeliveryNotStuck,
-        &[AN_ORDER],
-        DEALT_WITH,
+        Code::ResolutionNotApplicable,
+        &[AN_ORDER, Step::Sql(UNRESOLVED)],
+        post(
+            "/v1/issues/{operationId}/resolve",
+            r#"{"outcome":"done","reason":"a test"}"#,
+        ),
     ),
     rejection(
         "ordersCheck",

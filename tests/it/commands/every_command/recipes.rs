@@ -94,11 +94,11 @@ pub const WITH_SANDBOX: &str = "INSERT INTO connections (tenant_id, destination,
 
 /// A shop's webhook event that needs attention.
 pub const SENT: &str = "INSERT INTO issues (tenant_id, issue_id, channel, external_order_id, code, subject, params, state, created_at, checked_at) \
-     SELECT tenant_id, 'dlv_{orderId}', 'web', NULL, 'event_unreadable', '', '{}', 'open', created_at, created_at \
+     SELECT tenant_id, 'iss_{orderId}', 'web', NULL, 'event_unreadable', '', '{}', 'open', created_at, created_at \
      FROM orders WHERE order_id = '{orderId}'";
 /// How that is decided.
 pub const DEALT_WITH: Call = post(
-    "/v1/issues/dlv_{orderId}/resolve",
+    "/v1/issues/iss_{orderId}/resolve",
     r#"{"outcome":"done","reason":"a test"}"#,
 );
 
@@ -375,6 +375,6 @@ pub const RECIPES: &[Recipe] = &[
         command: "deliveries.resolve",
         before: &[Step::Call(post("/v1/orders", ORDER)), Step::Sql(SENT)],
         call: DEALT_WITH,
-        rejected: (DEALT_WITH, "DeliveryNotStuck"),
+        rejected: (DEALT_WITH, "IssueNotOpen"),
     },
 ];

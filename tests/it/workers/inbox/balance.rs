@@ -68,12 +68,12 @@ fn assert_settled(world: &World, net_sale: u32, mugs_to_ship: u32) {
     assert_eq!(codes(world), NO_ISSUES);
 }
 
-/// An operator closes the order's issues.
+/// An operator closes the order's newest issue. A payment that waits for a refund ends by itself.
 async fn close(world: &World) {
     let issue_id = column(
         world,
         "issue_id",
-        "issues WHERE state = 'open' ORDER BY created_at DESC",
+        "issues WHERE state = 'open' AND code <> 'payment_awaiting_refund' ORDER BY created_at DESC",
     )
     .remove(0);
     let decision = json!({"outcome": "done", "reason": "a test"});

@@ -30,7 +30,7 @@ on_either_database! {
         assert!(text(&world).contains("'_carrier_locker', which looks like a pickup point"));
         let command = r#"shop change --tenant acme --channel 'woocommerce/sk' --setting 'pickupPoint=["_carrier_locker"]'"#;
         let entries = order_service::issues::entries::list(&mut crate::workers::retention::connect(world.database()), TENANT, None, 100);
-        let advice = entries.expect("the database works")[0].issues[0].technical_text().expect("it has a command");
+        let advice = entries.expect("the database works")[0].issue.technical_text().expect("it has a command");
         assert!(advice.contains(command) && advice.contains("replaces"), "{advice}");
 
         let check = ["shop", "check", "--tenant", TENANT, "--channel", CHANNEL];

@@ -29,7 +29,7 @@ on_either_database! {
             assert_eq!((is_backdated, world.count("orders")), (vec![true; 2], 0), "the third is an old order that has changed");
         }
         let desk = world.caller(TENANT, "anna", &["orders:read", "orders:write", "operations:read", "operations:manage"]);
-        let issue_id = desk.get("/v1/issues").await.expect(200).json()["deliveries"][0]["deliveryId"].take();
+        let issue_id = desk.get("/v1/issues").await.expect(200).json()["issues"][0]["issueId"].take();
         let path = format!("/v1/issues/{}/resolve", issue_id.as_str().expect("an id"));
         desk.post(&path, "take", &json!({"outcome": "take"})).await.expect(200);
         work(&world, &inbox(&world, &[])).await;

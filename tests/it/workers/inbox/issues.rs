@@ -1,4 +1,4 @@
-//! An order is one entry in the list of issues. The entry says what to do, and ends with its cause.
+//! The issues of a shop's orders. Each says what to do, and ends with its cause.
 
 use order_service::issues::IssueResolution;
 use serde_json::{Value, json};
@@ -31,12 +31,12 @@ pub(super) async fn send(world: &World, shop: &Woo, order: &Value) {
 }
 
 on_either_database! {
-    async fn closing_an_entry_keeps_newer_issues_open(world: World) {
+    async fn closing_an_issue_keeps_newer_issues_open(world: World) {
         let (shop, desk) = (Woo::connect(&world), world.caller(TENANT, "anna", DESK));
         send(&world, &shop, &order("05a", json!({}))).await;
         world.database().execute("UPDATE orders SET status = 'confirmed'");
         send(&world, &shop, &order("05b", json!({}))).await;
-        let shown = desk.get("/v1/issues").await.expect(200).json()["deliveries"][0]["deliveryId"].take();
+        let shown = desk.get("/v1/issues").await.expect(200).json()["issues"][0]["issueId"].take();
         send(&world, &shop, &order("05c", json!({"refunds": [{"id": 31, "total": "-500"}]}))).await;
         let path = format!("/v1/issues/{}/resolve", shown.as_str().expect("an id"));
         desk.post(&path, "done", &json!({"outcome": "done", "reason": "changed in the ERP"})).await.expect(200);
@@ -66,7 +66,7 @@ on_either_database! {
         send(&world, &shop, &order("23a", json!({"id": 2, "status": "odd", "number": "9".repeat(100_000)}))).await;
         send(&world, &shop, &order("23a", json!({"id": "9".repeat(100_000)}))).await;
         let page = world.caller(TENANT, "anna", DESK).get("/v1/issues").await.expect(200).json();
-        assert_eq!(page["deliveries"].as_array().map(Vec::len), Some(3));
+        assert_eq!(page["issues"].as_array().map(Vec::len), Some(3));
         assert!(page.to_string().contains("more than 2000 entries") && page.to_string().len() < 4_000);
     }
 
@@ -158,14 +158,14 @@ on_either_database! {
         send(&world, &shop, &empty).await;
         let desk = world.caller(TENANT, "anna", DESK);
         let page = desk.get("/v1/issues").await.expect(200).json();
-        let [entry] = &page["deliveries"].as_array().expect("a list")[..] else { panic!("one entry: {page}") };
+        let [entry] = &page["issues"].as_array().expect("a list")[..] else { panic!("one entry: {page}") };
         let told = ["externalOrderNumber", "customer", "amount", "shopLink"].map(|name| entry[name].clone());
         let admin = "http://127.0.0.1:18120/wp-admin/post.php?post=64&action=edit";
         assert_eq!(entry["code"], "order_unreadable");
         assert_eq!(told, [json!("64"), json!("Jana Testovičová"), json!("23.98 EUR"), json!(admin)]);
         assert!(entry["detail"].as_str().is_some_and(|detail| !detail.contains('/')), "no pointers: {entry}");
 
-        let path = format!("/v1/issues/{}/resolve", entry["deliveryId"].as_str().expect("it has a name"));
+        let path = format!("/v1/issues/{}/resolve", entry["issueId"].as_str().expect("it has a name"));
         desk.post(&path, "done", &json!({"outcome": "done", "reason": "made by hand"})).await.expect(200);
         send(&world, &shop, &empty).await;
         assert_eq!(codes(&world), Vec::<String>::new(), "it does not come back");
@@ -177,7 +177,7 @@ on_either_database! {
         assert_eq!((orders(&world), codes(&world)), (vec![json!(["64", "accepted", "0"])], Vec::new()));
     }
 
-    async fn refunds_and_changes_of_an_order_are_one_entry_and_one_decision(world: World) {
+    async fn closing_one_of_two_issues_leaves_the_other_open(world: World) {
         let shop = Woo::connect(&world);
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         connect(&world, TENANT, &erp, "hold");
@@ -192,12 +192,21 @@ on_either_database! {
         assert_eq!(codes(&world).len(), 2);
         let desk = world.caller(TENANT, "anna", DESK);
         let page = desk.get("/v1/issues").await.expect(200).json();
-        let [entry] = &page["deliveries"].as_array().expect("a list")[..] else { panic!("one entry: {page}") };
-        for words in ["5.00 EUR", "2 of 'Hrnček ručná výroba' instead of 3"] {
-            assert!(entry["detail"].as_str().is_some_and(|detail| detail.contains(words)), "{entry}");
-        }
-        let path = format!("/v1/issues/{}/resolve", entry["deliveryId"].as_str().expect("it has a name"));
-        desk.post(&path, "done", &json!({"outcome": "done", "reason": "changed in the ERP"})).await.expect(200);
+        let [one, other] = &page["issues"].as_array().expect("a list")[..] else { panic!("two issues: {page}") };
+        let says = |issue: &Value, words: &str| issue["detail"].as_str().is_some_and(|detail| detail.contains(words));
+        let (change, refund) = if other["code"] == "refund_not_sent" { (one, other) } else { (other, one) };
+        assert!(says(change, "2 of 'Hrnček ručná výroba' instead of 3") && !says(change, "Book the refund"), "{change}");
+        assert!(says(refund, "5.00 EUR"), "{refund}");
+        assert_eq!(change["orderId"], refund["orderId"]);
+
+        let done = json!({"outcome": "done", "reason": "changed in the ERP"});
+        let path_of = |issue: &Value| issue["links"]["resolve"].as_str().expect("a path").to_owned();
+        let closed = desk.post(&path_of(change), "change", &done).await.expect(200).json();
+        assert_eq!(closed["issueId"], change["issueId"]);
+        assert_eq!(codes(&world), ["refund_not_sent"]);
+        assert_eq!(desk.post(&path_of(change), "twice", &done).await.expect(404).error(), "IssueNotOpen");
+
+        desk.post(&path_of(refund), "refund", &done).await.expect(200);
         assert_eq!(codes(&world), Vec::<String>::new());
     }
 
@@ -213,7 +222,7 @@ on_either_database! {
         let shop = Woo::connect(&world);
         send(&world, &shop, &Capture::read("20").json()).await;
         send(&world, &shop, &json!({"id": 46})).await;
-        let entry = world.caller(TENANT, "anna", DESK).get("/v1/issues").await.expect(200).json()["deliveries"][0].take();
+        let entry = world.caller(TENANT, "anna", DESK).get("/v1/issues").await.expect(200).json()["issues"][0].take();
         let path = format!("/v1/orders/{}/cancel", entry["orderId"].as_str().expect("the order is here"));
         world.shop().post(&path, "cancel", &json!({})).await.expect(200);
         let inbox = inbox(&world, &[]);

@@ -36,9 +36,9 @@ on_either_database! {
 
         let desk = world.caller(TENANT, "anna", DESK);
         let page = desk.get("/v1/issues").await.expect(200).json();
-        let found = &page["deliveries"][0];
+        let found = &page["issues"][0];
         assert_eq!((&found["channel"], &found["externalOrderId"], &found["orderId"]), (&json!(CHANNEL), &json!("30"), &json!(null)));
-        let path = format!("/v1/issues/{}/resolve", found["deliveryId"].as_str().expect("it has a name"));
+        let path = format!("/v1/issues/{}/resolve", found["issueId"].as_str().expect("it has a name"));
         desk.post(&path, "again", &json!({"outcome": "again"})).await.expect(200);
         work(&world, &inbox(&world, &[])).await;
         assert_eq!((orders(&world), codes(&world)), (vec![json!(["30", "accepted", "0"])], Vec::new()));
@@ -54,7 +54,7 @@ on_either_database! {
         assert!(text(&world).contains("its status 'gift-wrapped'"), "{:?}", codes(&world));
         let desk = world.caller(TENANT, "anna", DESK);
         let page = desk.get("/v1/issues").await.expect(200).json();
-        let path = format!("/v1/issues/{}/resolve", page["deliveries"][0]["deliveryId"].as_str().expect("it has a name"));
+        let path = format!("/v1/issues/{}/resolve", page["issues"][0]["issueId"].as_str().expect("it has a name"));
         desk.post(&path, "take", &json!({"outcome": "take"})).await.expect(200);
         work(&world, &inbox).await;
         shop.send_order(&order).await;
@@ -72,8 +72,8 @@ on_either_database! {
         work(&world, &inbox).await;
         let desk = world.caller(TENANT, "anna", DESK);
         let page = desk.get("/v1/issues").await.expect(200).json();
-        let name = page["deliveries"][0]["deliveryId"].as_str().expect("it has a name").to_owned();
-        assert_eq!(page["deliveries"][0]["orderId"], world.rows("SELECT order_id FROM orders")[0]["order_id"]);
+        let name = page["issues"][0]["issueId"].as_str().expect("it has a name").to_owned();
+        assert_eq!(page["issues"][0]["orderId"], world.rows("SELECT order_id FROM orders")[0]["order_id"]);
         let decision = json!({"outcome": "done", "reason": "credit note 118"});
         desk.post(&format!("/v1/issues/{name}/resolve"), "done", &decision).await.expect(200);
         let written = world.rows("SELECT target_operation_id, client_id, decision, reason FROM interventions");
@@ -112,7 +112,7 @@ on_either_database! {
             waiting.push(create(&shop, &number.to_string()).await.1);
             relay.drain(&world).await;
             // Two of them wait since the same moment as the order.
-            for name in [format!("dlv_{number}a"), format!("dlv_{number}b")] {
+            for name in [format!("iss_{number}a"), format!("iss_{number}b")] {
                 world.database().execute(&format!(
                     "INSERT INTO issues (tenant_id, issue_id, channel, code, subject, params, state, created_at, checked_at) \
                      SELECT tenant_id, '{name}', 'web', 'event_unreadable', '', '{{}}', 'open', updated_at, updated_at \
@@ -124,11 +124,8 @@ on_either_database! {
         let (mut found, mut query) = (Vec::new(), "limit=2".to_owned());
         loop {
             let page = shop.get(&format!("/v1/issues?{query}")).await.expect(200).json();
-            let names = |list: &str, id: &str| -> Vec<String> {
-                let entries = page[list].as_array().expect("a page has both lists").iter();
-                entries.map(|entry| entry[id].as_str().expect("an id is text").to_owned()).collect()
-            };
-            let names = [names("stuck", "operationId"), names("deliveries", "deliveryId")].concat();
+            let issues = page["issues"].as_array().expect("a list").iter();
+            let names: Vec<String> = issues.map(|issue| issue["issueId"].as_str().expect("an id").to_owned()).collect();
             assert!((1..=2).contains(&names.len()), "{page}");
             found.extend(names);
             let Some(cursor) = page["nextCursor"].as_str() else { break };

@@ -318,10 +318,16 @@ on_either_database! {
         shop.send_order(&sold).await;
         work(&world, &inbox).await;
         assert_eq!((world.count("payments"), codes(&world).len()), (0, 2));
-        let issue_id = world.rows("SELECT issue_id FROM issues WHERE code = 'refund_awaiting_details'")[0]["issue_id"].take();
-        let path = format!("/v1/issues/{}/resolve", issue_id.as_str().expect("an id"));
+        let path_of = |code: &str| {
+            let issue_id = world.rows(&format!("SELECT issue_id FROM issues WHERE code = '{code}'"))[0]["issue_id"].take();
+            format!("/v1/issues/{}/resolve", issue_id.as_str().expect("an id"))
+        };
         let desk = relay::shop_with(&world, &FakeErp::start(), "hold");
-        desk.post(&path, "d", &json!({"outcome": "done", "reason": "written"})).await.expect(200);
+        let done = json!({"outcome": "done", "reason": "written"});
+
+        // The payment is still going to be sent, so nobody can close it as booked by hand.
+        desk.post(&path_of("payment_awaiting_refund"), "payment", &done).await.expect(409);
+        desk.post(&path_of("refund_awaiting_details"), "refund", &done).await.expect(200);
         work(&world, &inbox).await;
         assert_eq!((orders(&world), world.count("refunds"), codes(&world)), (vec![json!(["1001", "accepted", "7.5"])], 0, Vec::new()));
     }

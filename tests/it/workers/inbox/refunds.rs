@@ -20,7 +20,7 @@ pub(super) fn leave_to_operator(world: &World) {
     let subject = issues::refund_subject(CHANNEL, "30", "31");
     world.database().execute(&format!(
         "INSERT INTO issues (tenant_id, issue_id, channel, external_order_id, code, subject, params, state, created_at, \
-         checked_at) SELECT tenant_id, 'dlv_1', channel, '30', 'refund_not_sent', '{subject}', \
+         checked_at) SELECT tenant_id, 'iss_1', channel, '30', 'refund_not_sent', '{subject}', \
          '{{\"amount\":\"5.00\",\"currency\":\"EUR\"}}', 'open', updated_at, updated_at FROM orders"
     ));
 }

@@ -146,13 +146,10 @@ impl<'a> Trade<'a> {
             .expect(200);
     }
 
-    /// Closes the order's issues, as an operator does with *Done*.
-    async fn close_issues(&self) {
+    /// Closes the newest issue, as an operator does with *Done*.
+    async fn close_issue(&self) {
         let list = self.shop.get("/v1/issues").await.expect(200).json();
-        let path = format!(
-            "/v1/issues/{}/resolve",
-            text(&list["deliveries"][0]["deliveryId"])
-        );
+        let path = format!("/v1/issues/{}/resolve", text(&list["issues"][0]["issueId"]));
         let decision = json!({"outcome": "done", "reason": "a test"});
         self.post(&path, &decision).await.expect(200);
     }
@@ -271,7 +268,7 @@ on_both_databases! {
         let chargeback = json!({"reference": "dp_1", "amount": 20});
         assert!(trade.follow_up(&payment, "reverse", &chargeback).await.status.is_success());
         assert_eq!(trade.newest_state().await, "payment.reversed: 3 wait");
-        trade.close_issues().await;
+        trade.close_issue().await;
         assert_eq!(trade.newest_state().await, "order.released: 3 ship");
 
         // Erasure leaves nothing of any payload, nor the reason of the withdrawn refund.
@@ -419,8 +416,8 @@ on_either_database! {
         trade.ask("hold").await.expect(200);
 
         let list = trade.shop.get("/v1/issues").await.expect(200).json();
-        let entries = list["stuck"].as_array().expect("a list");
-        let rejected = entries.iter().find(|entry| entry["reason"] == "refused").expect("it is listed");
+        let entries = list["issues"].as_array().expect("a list");
+        let rejected = entries.iter().find(|entry| entry["code"] == "order_rejected").expect("it is listed");
         let retry = format!("/v1/operations/{}/retry", text(&rejected["operationId"]));
         trade.post(&retry, &json!({})).await.expect(200);
 

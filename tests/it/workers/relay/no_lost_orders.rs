@@ -202,9 +202,9 @@ impl Scenario<'_> {
                     .expect("it is marked");
             }
             Step::Decide(entry, decision) => {
-                let stuck = self.stuck().await;
-                if !stuck.is_empty() {
-                    self.decide(&stuck[entry % stuck.len()], decision).await;
+                let issues = self.issues().await;
+                if !issues.is_empty() {
+                    self.decide(&issues[entry % issues.len()], decision).await;
                 }
             }
         }
@@ -256,23 +256,23 @@ impl Scenario<'_> {
         panic!("the relay still finds work after 200 rounds");
     }
 
-    async fn stuck(&self) -> Vec<Value> {
+    async fn issues(&self) -> Vec<Value> {
         let page = self
             .shop
             .get("/v1/issues?limit=100")
             .await
             .expect(200)
             .json();
-        page["stuck"]
+        page["issues"]
             .as_array()
             .expect("a page has entries")
             .clone()
     }
 
-    async fn decide(&mut self, stuck: &Value, decision: Decision) {
+    async fn decide(&mut self, issue: &Value, decision: Decision) {
         let path = format!(
             "/v1/operations/{}",
-            stuck["operationId"].as_str().expect("an id")
+            issue["operationId"].as_str().expect("an id")
         );
         let (what, body) = match decision {
             Decision::Retry => ("retry", json!({})),
@@ -302,14 +302,14 @@ impl Scenario<'_> {
                 "operations that do not say what their message waits for: {silent:?}"
             ));
         }
-        let listed = self.stuck().await;
-        let seen = |name: &str, id: &Value| listed.iter().any(|stuck| stuck[name] == *id);
+        let listed = self.issues().await;
+        let seen = |name: &str, id: &Value| listed.iter().any(|issue| issue[name] == *id);
         let unresolved = self.rows(&format!(
             "SELECT operation_id, order_id FROM operations WHERE tenant_id = '{tenant}' AND status = 'unresolved'"
         ));
         let waits_for_listed_rejection = |row: &Value| {
-            listed.iter().any(|stuck| {
-                stuck["code"] == "order_rejected" && stuck["orderId"] == row["order_id"]
+            listed.iter().any(|issue| {
+                issue["code"] == "order_rejected" && issue["orderId"] == row["order_id"]
             })
         };
         let mut unlisted = unresolved
@@ -400,8 +400,8 @@ impl Scenario<'_> {
             self.look()
                 .await
                 .map_err(|wrong| format!("at the end: {wrong}"))?;
-            let stuck = self.stuck().await;
-            for entry in &stuck {
+            let issues = self.issues().await;
+            for entry in &issues {
                 // At first everything is tried again; a payment for an order that nobody wants is
                 // given up.
                 self.decide(
@@ -414,7 +414,7 @@ impl Scenario<'_> {
                 )
                 .await;
             }
-            if stuck.is_empty() {
+            if issues.is_empty() {
                 let open = "SELECT kind, state FROM outbox WHERE state IN ('waiting', 'leased', 'parked') AND tenant_id =";
                 let open = self.rows(&format!("{open} '{}'", self.tenant));
                 return if open.is_empty() {
@@ -424,7 +424,7 @@ impl Scenario<'_> {
                 };
             }
         }
-        Err(format!("no decision helps: {:#?}", self.stuck().await))
+        Err(format!("no decision helps: {:#?}", self.issues().await))
     }
 }
 

@@ -103,7 +103,7 @@ on_either_database! {
         relay.drain(&world).await;
         assert_eq!((erp.payments().len(), erp.refunds().len()), (1, 1), "it holds up nothing");
         let waiting = shop.get("/v1/issues").await.expect(200).json();
-        for entry in waiting["stuck"].as_array().expect("it is a list") {
+        for entry in waiting["issues"].as_array().expect("it is a list") {
             let id = entry["operationId"].as_str().expect("each has one");
             shop.post(&format!("/v1/operations/{id}/retry"), id, &json!({})).await.expect(200);
         }

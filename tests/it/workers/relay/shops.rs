@@ -283,8 +283,8 @@ on_either_database! {
         cancelled(&world, &sold.order_id, b"SO-1/cancelled").await;
         sold.relay.drain(&world).await;
         assert_eq!(operation(&sold.erp, &told).await["shop"]["attempts"][0]["detail"], "the shop returned 503 'no ?consumer_secret=[redacted] here'");
-        let stuck = sold.erp.get("/v1/issues").await.expect(200).json()["stuck"].take();
-        assert_eq!((&stuck[0]["kind"], sold.status().as_str()), (&json!("order.cancelled_at_erp"), "processing"));
+        let listed = sold.erp.get("/v1/issues").await.expect(200).json()["issues"].take();
+        assert_eq!((&listed[0]["kind"], sold.status().as_str()), (&json!("order.cancelled_at_erp"), "processing"));
     }
 
     async fn shipment_waits_until_the_key_may_go_into_the_url(world: World) {
@@ -405,8 +405,8 @@ on_either_database! {
         let first = text(&sold.ship("OUT/1", json!({"items": [{"lineId": "108", "qty": 1}]})).await, "operationId");
         let second = text(&sold.ship("OUT/2", json!({})).await, "operationId");
         sold.relay.drain(&world).await;
-        let stuck = sold.erp.get("/v1/issues").await.expect(200).json()["stuck"].take();
-        assert_eq!(json!([stuck[0]["kind"], stuck[0]["detail"], stuck[1]]), json!(["order.shipped", "the shop returned 404 'Invalid order ID.'", null]));
+        let listed = sold.erp.get("/v1/issues").await.expect(200).json()["issues"].take();
+        assert_eq!(json!([listed[0]["kind"], listed[0]["detail"], listed[1]]), json!(["order.shipped", "the shop returned 404 'Invalid order ID.'", null]));
         let page = page_at(&world, "/desk/issues").await;
         assert!(page.contains("The shop could not be notified of the shipment") && page.contains("A retry is safe"), "{page}");
         sold.erp.post(&format!("/v1/operations/{first}/resolve"), "by-hand", &json!({"outcome": "delivered"})).await.expect(200);

@@ -179,10 +179,10 @@ on_either_database! {
         relay.drain(&world).await;
         assert_eq!(after.orders(), ["web/clear"]);
         assert_eq!(operation(&shop, &clear).await["status"], "succeeded");
-        let stuck = list(&shop).await;
-        assert_eq!((stuck.len(), &stuck[0]["operationId"]), (1, &json!(uncertain)));
-        assert_eq!(stuck[0]["detail"], "it may have arrived at the address that was connected before; look there first");
-        assert!(stuck[0]["unknownSince"].is_string());
+        let listed = list(&shop).await;
+        assert_eq!((listed.len(), &listed[0]["operationId"]), (1, &json!(uncertain)));
+        assert_eq!(listed[0]["detail"], "it may have arrived at the address that was connected before; look there first");
+        assert!(listed[0]["unknownSince"].is_string());
 
         shop.post(&format!("/v1/operations/{uncertain}/retry"), "r", &json!({})).await.expect(200);
         relay.drain(&world).await;

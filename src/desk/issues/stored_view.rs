@@ -1,5 +1,5 @@
-//! Shop issues as the desk shows them: with their order, the changed values and the actions that can
-//! work.
+//! Stored issues as the desk shows them: with their order, the changed values and the actions that
+//! can work.
 
 use model::order::diff::{ChangedField, OrderChange};
 
@@ -9,12 +9,12 @@ use crate::desk::layout::Layout;
 use crate::desk::links::{Links, Sites, order_path};
 use crate::desk::queries::{self, Entry};
 use crate::id::{OrderId, TenantId};
-use crate::issues::{Choice, Issue, IssueCode, OrderForm, ShopIssues, Wording};
+use crate::issues::{IssueCode, IssueResolution, OrderForm, StoredIssue, Wording};
 use crate::order::verdicts::{self, Checking};
 
-/// The open issues of one order of a shop, or one issue of the shop itself.
-pub struct ShopIssuesView {
-    pub open: ShopIssues,
+/// One issue about an order, or about a shop as a whole.
+pub struct StoredIssueView {
+    pub open: StoredIssue,
     /// The order number, or empty if there is no order.
     pub number: String,
     /// The customer's name, or empty.
@@ -29,14 +29,6 @@ pub struct ShopIssuesView {
     is_cancellable: bool,
 }
 
-/// What a clerk reads of one issue.
-pub struct IssueText {
-    pub wording: Wording,
-    /// The answers to the question with which the wording ends, each with its step.
-    pub choices: Vec<Choice>,
-    pub buttons: Vec<Button>,
-}
-
 /// A link to the form that takes a step of an advice.
 pub struct Button {
     pub path: String,
@@ -47,8 +39,8 @@ pub struct Button {
 pub fn read(
     db: &mut Db,
     tenant_id: &TenantId,
-    found: Vec<ShopIssues>,
-) -> Result<Vec<ShopIssuesView>, DbError> {
+    found: Vec<StoredIssue>,
+) -> Result<Vec<StoredIssueView>, DbError> {
     let ids: Vec<&OrderId> = found
         .iter()
         .filter_map(|open| open.order_id.as_ref())
@@ -56,20 +48,20 @@ pub fn read(
     let orders = queries::entries(db, tenant_id, &ids)?;
     let sites = Sites::read(db, tenant_id)?;
     let is_checked = verdicts::checking(db, tenant_id)? != Checking::Unsupported;
-    let view = |open: ShopIssues| {
+    let view = |open: StoredIssue| {
         let order = open.order_id.as_ref().and_then(|id| orders.get(id));
-        ShopIssuesView::new(open, order, &sites, is_checked)
+        StoredIssueView::new(open, order, &sites, is_checked)
     };
     Ok(found.into_iter().map(view).collect())
 }
 
-impl ShopIssuesView {
+impl StoredIssueView {
     fn new(
-        open: ShopIssues,
+        open: StoredIssue,
         order: Option<&Entry>,
         sites: &Sites,
         is_checked: bool,
-    ) -> ShopIssuesView {
+    ) -> StoredIssueView {
         let summary = open.summary.clone();
         let external_id = open.external_order_id.as_deref();
         let mut links = match order {
@@ -85,11 +77,10 @@ impl ShopIssuesView {
             .filter(|link| link.starts_with("https://") || link.starts_with("http://"));
         links.shop = links.shop.or(reported);
         let has_shop_order = external_id.is_some() && sites.shop(&open.channel).is_some();
-        let is_of_inbox =
-            has_shop_order && open.issues.iter().any(|issue| issue.code.is_of_inbox());
-        let is_of_connection = open.code() == IssueCode::SettingMissing;
+        let is_of_inbox = has_shop_order && open.issue.code.is_of_inbox();
+        let is_of_connection = open.issue.code == IssueCode::SettingMissing;
         let number = summary.number.or(order.map(|order| order.number.clone()));
-        ShopIssuesView {
+        StoredIssueView {
             number: number
                 .or(external_id.map(str::to_owned))
                 .unwrap_or_default(),
@@ -113,95 +104,61 @@ impl ShopIssuesView {
         DisplayTime(self.open.since)
     }
 
-    /// What the most important issue is about.
+    /// What the issue is about.
     pub fn topic(&self) -> &'static str {
-        topic(self.open.code())
+        topic(self.open.issue.code)
     }
 
     /// Whether closing it would discard a webhook that is still being retried.
     pub fn is_being_retried(&self) -> bool {
-        self.open.issues.iter().any(|issue| issue.code.is_retried())
+        self.open.issue.code.is_retried()
     }
 
-    /// Whether it has a difference between the shop and the ERP, which can be accepted.
-    pub fn has_difference(&self) -> bool {
-        self.open
-            .issues
-            .iter()
-            .any(|issue| issue.code.is_difference())
-    }
-
-    /// Whether it has nothing but differences.
+    /// Whether it is a difference between the shop and the ERP, which can be accepted.
     pub fn is_difference(&self) -> bool {
-        self.open
-            .issues
-            .iter()
-            .all(|issue| issue.code.is_difference())
+        self.open.issue.code.is_difference()
     }
 
-    /// Its questions, each of which has a button for each answer.
-    pub fn questions(&self) -> Vec<&Issue> {
-        self.open.questions().collect()
+    /// Whether it is a question, which has a button for each answer.
+    pub fn is_question(&self) -> bool {
+        self.open.issue.code.is_question()
     }
 
-    /// Whether it has an issue that *Done* closes: one that is neither a difference nor a question.
+    /// Whether it has the button *Done*. A difference has *Accept the difference* instead.
     pub fn allows_done(&self) -> bool {
-        self.closed_by_done() > 0
-    }
-
-    /// How many issues *Done* closes at once.
-    pub fn closed_by_done(&self) -> usize {
-        let codes = self.open.issues.iter().map(|issue| issue.code);
-        codes
-            .filter(|code| !code.is_difference() && !code.is_question())
-            .count()
+        !self.is_difference() && self.open.objection_to(IssueResolution::Close).is_none()
     }
 
     /// Whether closing it would let an underpaid order ship.
     pub fn is_unpaid(&self) -> bool {
-        self.has(IssueCode::PaymentDue) || self.has(IssueCode::PaymentReversed)
+        let code = self.open.issue.code;
+        matches!(code, IssueCode::PaymentDue | IssueCode::PaymentReversed)
     }
 
     /// Whether its details are options of a connection, which mean nothing to a clerk.
     pub fn is_about_setting(&self) -> bool {
-        self.has(IssueCode::SettingMissing)
+        self.open.issue.code == IssueCode::SettingMissing
     }
 
-    fn has(&self, code: IssueCode) -> bool {
-        self.open.issues.iter().any(|issue| issue.code == code)
-    }
-
-    /// The text of each issue, with its choices and buttons. Changed values are left to
-    /// [`ShopIssuesView::changes`].
-    pub fn texts(&self, layout: &Layout) -> Vec<IssueText> {
-        let may_cancel = layout.may_write && self.is_cancellable;
-        let mut texts = Vec::new();
-
-        for issue in &self.open.issues {
-            let wording = if issue.params.changes.is_empty() {
-                issue.wording()
-            } else {
-                issue.clone().value("see the table").wording()
-            };
-
-            texts.push(IssueText {
-                wording,
-                choices: issue.offered_choices(),
-                buttons: self.buttons(issue, may_cancel),
-            });
+    /// What is wrong, and what to do. Changed values are left to [`StoredIssueView::changes`].
+    pub fn wording(&self) -> Wording {
+        let issue = &self.open.issue;
+        if issue.params.changes.is_empty() {
+            return issue.wording();
         }
 
-        texts
+        issue.clone().value("see the table").wording()
     }
 
     /// A button for each form that the issue's advice names, and that the order's page has.
-    fn buttons(&self, issue: &Issue, may_cancel: bool) -> Vec<Button> {
+    pub fn buttons(&self, layout: &Layout) -> Vec<Button> {
         let Some(order_id) = &self.open.order_id else {
             return Vec::new();
         };
+        let may_cancel = layout.may_write && self.is_cancellable;
 
         let mut buttons = Vec::new();
-        for form in issue.offered_forms() {
+        for form in self.open.issue.offered_forms() {
             let (anchor, label) = match form {
                 OrderForm::FurtherPayment => ("money", "Record a further payment"),
                 OrderForm::ReturnedMoney => ("money", "Record money returned outside the shop"),
@@ -216,22 +173,9 @@ impl ShopIssuesView {
         buttons
     }
 
-    /// The errors and commands that go with the issues.
-    pub fn technical_texts(&self) -> Vec<String> {
-        self.open
-            .issues
-            .iter()
-            .filter_map(Issue::technical_text)
-            .collect()
-    }
-
     /// The changed values, each with its label.
     pub fn changes(&self) -> Vec<(String, &OrderChange)> {
-        let changes = self
-            .open
-            .issues
-            .iter()
-            .flat_map(|issue| &issue.params.changes);
+        let changes = self.open.issue.params.changes.iter();
         changes.map(|change| (label(change), change)).collect()
     }
 }
