@@ -7,7 +7,6 @@
 //! ERP in the same way as what happens in the shop.
 
 use diesel::prelude::*;
-use model::body::Body;
 use model::booking::{Booking, BookingOptions, NextBooking, Obstacle, next_booking};
 use model::comparison::Comparison;
 use model::ledger::{DocumentKind, Ledger};
@@ -19,7 +18,7 @@ use sha2::{Digest, Sha256};
 use super::differences::format_money;
 use super::lifecycle::Sender;
 use super::tax_issues;
-use super::{decision, money_issues};
+use super::{decision, digest_input, money_issues};
 use crate::connectors::bookkeeping::{Bookkeeping, BookkeepingRequest};
 use crate::connectors::{Content, MessageType, Notice};
 use crate::db::schema::outbox;
@@ -203,16 +202,7 @@ pub fn request(
     sale: &Sale,
     comparison: &Comparison,
 ) -> BookkeepingRequest {
-    // Unassigned money is left out, because it changes with the bookings of other orders.
-    let money = sale.money.as_ref();
-    let own_money = money.map(|money| (&money.bookings, &money.open_items));
-
-    // A second setting changes no figure, but it does change the details of the draft.
-    let documents = sale.books.iter().flat_map(|books| &books.documents);
-    let details: Vec<_> = documents.map(|document| &document.details).collect();
-
-    let compared = comparison.to_json();
-    let figures = format!("{step:?} {own_money:?} {details:?} {compared}");
+    let figures = digest_input::of_request(step, sale, comparison);
 
     BookkeepingRequest {
         invoices: options.invoices,
@@ -472,7 +462,8 @@ pub fn issue_of_missing_step(step: &Booking, ledger: &Ledger, sale: &Sale) -> Is
         Booking::Send { document } => Issue::new(code).value(number_of(document, sale)),
         _ => Issue::new(code),
     };
-    issue.subject(&digest(&format!("{step:?}"))).detail(&detail)
+    let subject = digest(&digest_input::of_step(step));
+    issue.subject(&subject).detail(&detail)
 }
 
 fn number_of<'a>(id: &ErpId, sale: &'a Sale) -> &'a str {

@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 
 pub use super::advice::{Advice, advice};
 use super::bookkeeping::BookkeepingProgress;
-use super::{decision, money_issues, tax_issues};
+use super::{decision, digest_input, money_issues, tax_issues};
 use crate::connectors::Capabilities;
 use crate::issues::{Issue, IssueCode, IssueList, IssueState};
 use crate::money::Currency;
@@ -419,6 +419,7 @@ fn subject_of_gaps<'a>(
 ) -> String {
     let mut digest = Sha256::new();
     for (kind, name, gap) in gaps {
+        let kind = digest_input::of_kind(kind);
         digest.update(format!("{kind} {name} {gap}\n"));
     }
 

@@ -10,6 +10,7 @@ pub mod advice;
 pub mod bookkeeping;
 pub mod decision;
 pub mod differences;
+mod digest_input;
 pub mod erase;
 pub mod history;
 pub mod ledger;
