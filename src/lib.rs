@@ -23,7 +23,6 @@ pub mod issues;
 pub mod order;
 pub mod outbox;
 pub mod problem;
-pub mod renamed;
 pub mod store;
 pub mod telemetry;
 pub mod workers;

@@ -20,7 +20,6 @@ use crate::config::Config;
 use crate::problem::{Code, Storage};
 use crate::store::api_key::SCOPES;
 
-mod old_paths;
 pub(super) mod serve;
 mod webhooks;
 
@@ -136,7 +135,6 @@ pub fn spec(config: &Config) -> Value {
         document_common_parts(operation, &shared_parameters);
     }
 
-    old_paths::add(&mut spec);
     spec
 }
 

@@ -12,7 +12,6 @@ use super::{
     operations, orders, payments, policy, refunds, reservations, shipments, shops, stock,
 };
 use crate::problem::{Code, Problem};
-use crate::renamed;
 
 fn endpoints() -> Vec<Endpoint> {
     vec![
@@ -79,23 +78,11 @@ fn endpoints() -> Vec<Endpoint> {
     ]
 }
 
-/// The [`endpoints`], followed by each renamed one under its deprecated path.
-fn endpoints_with_old_paths() -> Vec<Endpoint> {
-    let mut all = endpoints();
-
-    for endpoint in endpoints() {
-        if let Some(path) = renamed::old_name(endpoint.path) {
-            all.push(Endpoint { path, ..endpoint });
-        }
-    }
-    all
-}
-
 /// Registers the API and Swagger UI. An unknown path gets a 404 problem, and an unsupported method
 /// a 405 problem with `Allow`.
 pub fn configure(config: &mut web::ServiceConfig) {
     let mut by_path: BTreeMap<&str, Vec<Endpoint>> = BTreeMap::new();
-    for endpoint in endpoints_with_old_paths() {
+    for endpoint in endpoints() {
         by_path.entry(endpoint.path).or_default().push(endpoint);
     }
     for (path, endpoints) in by_path {
@@ -114,7 +101,7 @@ pub fn configure(config: &mut web::ServiceConfig) {
 /// The method and path template of every route. Each `GET` route also serves `HEAD`.
 #[must_use]
 pub fn list() -> Vec<(Method, &'static str)> {
-    endpoints_with_old_paths()
+    endpoints()
         .into_iter()
         .map(|endpoint| (endpoint.method, endpoint.path))
         .collect()

@@ -34,7 +34,6 @@ pub(crate) enum Command {
     /// Register a shop whose webhooks you create by hand. Prints its webhook URL, which never changes.
     Set(Set),
     /// Notify a shop from now on of shipments and of cancellations made in the ERP.
-    #[command(alias = "tell")]
     Notify(Notify),
     /// Print a shop's options and settings, one in each line. Secrets are not shown.
     Show(ShopName),

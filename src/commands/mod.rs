@@ -88,6 +88,10 @@ pub trait Command: Sized + Send + 'static {
     /// The name, route, scope and body of the command.
     const SPEC: Spec;
 
+    /// The route template that the fingerprint covers, if that is not the one of [`Self::SPEC`].
+    /// The [`Intent`] then has the path parameters under this template's names.
+    const FINGERPRINT_ROUTE: Option<&'static str> = None;
+
     /// Builds the command from the path parameters, preconditions and body. It must be pure: no
     /// clock and no database.
     ///
@@ -179,8 +183,8 @@ pub struct Spec {
     pub name: &'static str,
     /// The HTTP method. It is part of the fingerprint, so it must never change.
     pub method: Method,
-    /// The route template, such as `/v1/orders/{orderId}`. Also part of the fingerprint, so a new
-    /// template needs a row in [`ROUTES`](crate::renamed::ROUTES).
+    /// The route template, such as `/v1/orders/{orderId}`. Also part of the fingerprint, so a
+    /// command that moves to another one needs a [`Command::FINGERPRINT_ROUTE`].
     pub route: &'static str,
     /// The scope that the API key needs.
     pub scope: &'static str,

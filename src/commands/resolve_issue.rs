@@ -98,6 +98,8 @@ impl Command for ResolveIssue {
         body_may_be_empty: false,
     };
 
+    const FINGERPRINT_ROUTE: Option<&'static str> = Some(frozen::ROUTE);
+
     fn parse(intent: &Intent) -> Result<ResolveIssue, Problem> {
         Ok(ResolveIssue {
             issue_id: intent.parameter(frozen::PARAMETER).to_owned(),

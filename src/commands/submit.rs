@@ -19,7 +19,6 @@ use crate::idempotency::tx::Tx;
 use crate::idempotency::{self, RequestContext, Retention, claim, difference};
 use crate::json::{self, Json};
 use crate::problem::{Code, Problem, Storage};
-use crate::renamed;
 use crate::store::api_key::cache::{self, KeyCache};
 use crate::store::api_key::{Principal, UNKNOWN_KEY};
 use crate::store::connection;
@@ -294,22 +293,20 @@ async fn parse_off_thread<C: Command>(request: CommandRequest) -> Result<Parsed<
     })?
 }
 
-/// The route and the path parameters of a command, under the names that they were first published
-/// with.
-///
-/// The fingerprint covers these names. A request to `/v1/issues/{issueId}/resolve` therefore counts
-/// as one to its deprecated path, so that a retry replays through either path, and after an upgrade.
-fn under_original_names(
-    route: &'static str,
+/// The route and the path parameters of a command, under the names that its fingerprint covers.
+fn under_fingerprint_names<C: Command>(
     parameters: Vec<(String, String)>,
 ) -> (&'static str, Vec<(String, String)>) {
-    let Some(old_route) = renamed::old_name(route) else {
-        return (route, parameters);
+    let Some(route) = C::FINGERPRINT_ROUTE else {
+        return (C::SPEC.route, parameters);
     };
 
-    let old_names = renamed::parameter_names(old_route).map(str::to_owned);
+    let names = route
+        .split('/')
+        .filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}'))
+        .map(str::to_owned);
     let values = parameters.into_iter().map(|(_, value)| value);
-    (old_route, old_names.zip(values).collect())
+    (route, names.zip(values).collect())
 }
 
 fn parse<C: Command>(request: CommandRequest) -> Result<Parsed<C>, Problem> {
@@ -328,7 +325,7 @@ fn parse<C: Command>(request: CommandRequest) -> Result<Parsed<C>, Problem> {
             .map_err(|malformed| Problem::new(Code::MalformedRequest, malformed.to_string()))?
     };
     let method = C::SPEC.method.as_str();
-    let (route, parameters) = under_original_names(C::SPEC.route, parameters);
+    let (route, parameters) = under_fingerprint_names::<C>(parameters);
     let table = C::SPEC.body;
     let normal = table.normal(&body);
     let intent = Intent {

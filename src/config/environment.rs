@@ -8,13 +8,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::{ConfigError, LogFormat, SECRET_PREFIX, names};
-use crate::renamed;
 
-/// Former settings. They cause a warning, so that they do not prevent the start after an upgrade.
-const RETIRED: &[&str] = &[
-    "ORDERS_CLEANER_BATCH",
-    "ORDERS_DAILY_QUOTA",
-    "ORDERS_WORKERS",
+/// Settings that no longer exist, each with the one that replaces it. Ignoring either could shorten
+/// the time for which a retry is recognised, so they prevent the start.
+const REMOVED: [(&str, &str); 2] = [
+    ("ORDERS_REPLAY_WINDOW", "ORDERS_RESPONSE_TTL"),
+    ("ORDERS_KEY_MEMORY", "ORDERS_KEY_RETENTION"),
 ];
 
 /// The conventional variables for an outbound proxy.
@@ -199,7 +198,7 @@ fn file_error(error: &dotenvy::Error) -> ConfigError {
 /// likely a typo that the operator expects to have an effect.
 ///
 /// # Errors
-/// The first unknown name, with the most similar known one.
+/// The first unknown name, with the setting that replaces it or the most similar one.
 pub fn reject_unknown<'a>(variables: impl Iterator<Item = &'a str>) -> Result<(), ConfigError> {
     let variables: Vec<&str> = variables
         .filter(|name| name.starts_with("ORDERS_"))
@@ -213,13 +212,16 @@ pub fn reject_unknown<'a>(variables: impl Iterator<Item = &'a str>) -> Result<()
         .copied()
         .filter(|name| !name.starts_with(SECRET_PREFIX))
     {
+        if let Some(&(old, new)) = REMOVED.iter().find(|(old, _)| *old == name) {
+            return Err(ConfigError::Removed { old, new });
+        }
+
         let is_injected = services
             .iter()
             .any(|service| is_service_link(name, service));
         let is_setting = names().any(|known| known == name);
-        let is_deprecated = renamed::SETTINGS.iter().any(|setting| setting.old == name);
 
-        if !(is_setting || is_deprecated || is_injected || RETIRED.contains(&name)) {
+        if !(is_setting || is_injected) {
             return Err(ConfigError::Unknown {
                 name: name.escape_debug().to_string(),
                 nearest: nearest(name),
@@ -238,16 +240,13 @@ fn is_service_link(name: &str, service: &str) -> bool {
 
 /// One warning for each variable that is set, but does not have the expected effect.
 pub(super) fn warnings(variables: &BTreeMap<String, String>) -> Vec<String> {
-    let retired = RETIRED.iter().filter(|name| variables.contains_key(**name));
-    let retired =
-        retired.map(|name| format!("{name} is no longer a setting and has no effect; remove it"));
     let proxy = PROXIES
         .iter()
         .find(|name| variables.get(**name).is_some_and(|value| !value.is_empty()));
     let proxy = proxy.map(|name| {
         format!("{name} is set, but proxies are not supported; ERPs, shops and mail servers are contacted directly")
     });
-    retired.chain(proxy).collect()
+    proxy.into_iter().collect()
 }
 
 fn nearest(name: &str) -> String {

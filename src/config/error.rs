@@ -23,10 +23,10 @@ pub enum ConfigError {
         /// The minimum, in terms of the other setting.
         minimum: &'static str,
     },
-    /// A renamed setting has one value under its deprecated name, and another under its new name.
-    #[error("{old} and {new} are one setting, but have different values: keep only {new}")]
-    TwoValues {
-        /// The deprecated name.
+    /// A variable is set that another setting has replaced.
+    #[error("{old} is no longer a setting: rename it to {new}")]
+    Removed {
+        /// The variable that is set.
         old: &'static str,
         /// The name to use.
         new: &'static str,

@@ -3,7 +3,6 @@
 use clap::Arg;
 
 use super::{Config, ConfigError, declarations, name_of};
-use crate::renamed;
 
 const WIDTH: usize = 100;
 
@@ -65,18 +64,12 @@ fn describe(setting: &Arg) -> String {
         .to_string();
     let help = comment(&format!("{}.", help.trim_end_matches('.')));
     let values = comment(&format!("Values: {}.", valid_values(&name)));
-    let old_name = match renamed::old_name(&name) {
-        Some(old) => comment(&format!(
-            "Its former name {old} is deprecated, and still works."
-        )),
-        None => String::new(),
-    };
     let default = setting
         .get_default_values()
         .first()
         .expect("every setting has a default")
         .to_string_lossy();
-    format!("{help}{values}{old_name}#{name}={default}\n")
+    format!("{help}{values}#{name}={default}\n")
 }
 
 /// Takes the description from the parser's own error, so that limits are written only once.

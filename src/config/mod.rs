@@ -8,7 +8,6 @@ mod database;
 mod environment;
 mod error;
 mod example;
-mod old_names;
 mod otel;
 mod parse;
 
@@ -312,17 +311,14 @@ impl Config {
     /// process environment has no effect. Surrounding whitespace is ignored.
     ///
     /// # Errors
-    /// The first invalid value, or different values under the two names of a setting.
+    /// The first invalid value.
     pub fn read(lookup: impl Fn(&str) -> Option<String>) -> Result<Config, ConfigError> {
-        let deprecations = old_names::check(&lookup)?;
-
         // clap's `env` can only read the process environment, so each variable is passed as the
         // option `--NAME=value` instead.
         let arguments = names()
-            .map(|name| old_names::variable_in_use(name, &lookup))
             .filter_map(|name| lookup(&name).map(|value| format!("--{name}={}", value.trim())));
         let command = declarations().no_binary_name(true).mut_args(|setting| {
-            let name = old_names::variable_in_use(name_of(&setting), &lookup);
+            let name = name_of(&setting);
             setting.long(name).env(None)
         });
         let matches = command
@@ -331,7 +327,6 @@ impl Config {
         let mut config =
             Config::from_arg_matches(&matches).expect("each parser returns the type of its field");
         config.validate()?;
-        config.warnings = deprecations;
 
         match otel::is_enabled(&lookup) {
             Ok(is_enabled) => config.tracing = is_enabled,

@@ -26,7 +26,6 @@ mod links;
 mod mapping;
 mod message;
 mod money_form;
-mod old_paths;
 mod order;
 mod orders;
 mod overview;
@@ -108,7 +107,6 @@ pub fn configure(service: &mut web::ServiceConfig) {
             )
             .route("/sign-out", web::post().to(sign_in::sign_out))
             .route("/assets/{name}", web::get().to(assets::serve))
-            .configure(old_paths::configure)
             .default_service(web::to(request::not_found)),
     );
 }

@@ -321,7 +321,7 @@ fn prepare(url: &str, hook: &str, editing_hook: &str, promise: Promise) -> (Stri
     ];
     run(&[&["erp", "set", "--tenant", TENANT], &webhook[..]].concat());
     run(&[
-        &["shop", "tell", "--tenant", TENANT, "--channel", CHANNEL],
+        &["shop", "notify", "--tenant", TENANT, "--channel", CHANNEL],
         &webhook[..],
     ]
     .concat());

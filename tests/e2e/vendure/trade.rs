@@ -96,7 +96,7 @@ pub fn tell(database: &Database, shop: SocketAddr) {
     ];
     run(
         database,
-        &["shop", "tell", "--tenant", TENANT],
+        &["shop", "notify", "--tenant", TENANT],
         &connection,
         &[SHOP_SECRET, ON_THIS_MACHINE],
     );

@@ -45,8 +45,7 @@ on_either_database! {
         let mut walk = Walk { client: client(&world), ledger: Ledger::of(&document), world };
         let mut all = Vec::new();
         // The shop webhook is authenticated by a signature, and the inbox tests cover its errors.
-        // A deprecated path has the handler of its new one.
-        for operation in Operation::all(&document).into_iter().filter(|operation| operation.name != "shopsReceive" && !operation.is_deprecated) {
+        for operation in Operation::all(&document).into_iter().filter(|operation| operation.name != "shopsReceive") {
             all.push(walk.prepare(operation).await);
         }
         for working in &all {

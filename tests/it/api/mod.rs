@@ -6,7 +6,6 @@ pub mod contract;
 mod every_problem;
 mod headers;
 pub mod json_input;
-mod old_paths;
 mod operations;
 mod order_of_checks;
 mod search;

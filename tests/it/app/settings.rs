@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use order_service::config::{self, Config, ConfigError, CorsOrigins, DatabaseUrl, LogFormat};
-use order_service::renamed::{self, Renamed};
 
 use support::database::{Database, Dialect};
 use support::process;
@@ -177,39 +176,6 @@ fn key_retention_is_at_least_the_response_ttl() {
 }
 
 #[test]
-fn a_deprecated_name_still_sets_its_setting() {
-    let old_names = [("ORDERS_REPLAY_WINDOW", "3d"), ("ORDERS_KEY_MEMORY", "9d")];
-    let config = read(&old_names).expect("allowed");
-
-    assert_eq!(config.response_ttl, Duration::from_hours(3 * 24));
-    assert_eq!(config.key_retention, Duration::from_hours(9 * 24));
-    assert_eq!(
-        config.warnings,
-        [
-            "ORDERS_REPLAY_WINDOW is deprecated; rename it to ORDERS_RESPONSE_TTL",
-            "ORDERS_KEY_MEMORY is deprecated; rename it to ORDERS_KEY_RETENTION",
-        ]
-    );
-
-    for (old, _) in old_names {
-        assert_eq!(config::reject_unknown([old].into_iter()), Ok(()));
-
-        let line = error_message(&[(old, "soon")]);
-        assert!(line.starts_with(&format!("{old} is 'soon'")), "{line}");
-    }
-}
-
-#[test]
-fn the_two_names_of_a_setting_must_have_one_value() {
-    for &Renamed { old, new } in renamed::SETTINGS {
-        assert!(read(&[(old, "30d"), (new, " 30d")]).is_ok(), "{old}");
-
-        let error = read(&[(old, "30d"), (new, "31d")]).expect_err("the values differ");
-        assert_eq!(error, ConfigError::TwoValues { old, new });
-    }
-}
-
-#[test]
 fn an_identity_provider_needs_a_client_id() {
     let issuer = ("ORDERS_OIDC_ISSUER", "https://id.example");
     let line = error_message(&[issuer]);
@@ -311,11 +277,6 @@ fn an_unknown_name_is_rejected_with_the_nearest_known_one() {
         config::reject_unknown(["HOME", "RUST_LOG", "ORDERS_SECRET_TRYTON"].into_iter()),
         Ok(())
     );
-    assert_eq!(
-        config::reject_unknown(["ORDERS_WORKERS"].into_iter()),
-        Ok(()),
-        "a retired setting is ignored"
-    );
 }
 
 #[test]
@@ -342,18 +303,20 @@ fn variables_that_kubernetes_injects_are_ignored() {
 }
 
 #[test]
-fn a_retired_or_deprecated_setting_causes_a_warning() {
+fn a_removed_setting_prevents_the_start_and_names_the_new_one() {
     let database = Database::empty(Dialect::Sqlite);
-    let settings = [("ORDERS_WORKERS", "4"), ("ORDERS_KEY_MEMORY", "90d")];
-    let output = process::run(database.url(), &["migrate"], &settings);
-    assert!(output.status.success(), "{output:?}");
 
-    let log = String::from_utf8_lossy(&output.stderr);
-    assert!(
-        log.contains("ORDERS_WORKERS is no longer a setting"),
-        "{log}"
-    );
-    assert!(log.contains("ORDERS_KEY_MEMORY is deprecated"), "{log}");
+    for (old, new) in [
+        ("ORDERS_REPLAY_WINDOW", "ORDERS_RESPONSE_TTL"),
+        ("ORDERS_KEY_MEMORY", "ORDERS_KEY_RETENTION"),
+    ] {
+        let output = process::run(database.url(), &["migrate"], &[(old, "90d")]);
+        assert!(!output.status.success(), "{output:?}");
+
+        let log = String::from_utf8_lossy(&output.stderr);
+        let advice = format!("{old} is no longer a setting: rename it to {new}");
+        assert!(log.contains(&advice), "{log}");
+    }
 }
 
 #[test]

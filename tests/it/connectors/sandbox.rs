@@ -59,9 +59,6 @@ on_either_database! {
             (Some("reject"), "failed", &["refused"]),
             (Some("slow"), "succeeded", &["delivered"]),
             (Some("duplicate"), "succeeded", &["already_there"]),
-            // The deprecated names.
-            (Some("lost-answer"), "succeeded", &["unknown", "already_there"]),
-            (Some("refuse"), "failed", &["refused"]),
         ] {
             let (operation, order) = end_of(&shop, fault).await;
             assert_eq!((&operation["status"], outcomes(&operation)), (&json!(status), seen.iter().map(|&o| o.to_owned()).collect()), "{fault:?}");

@@ -22,7 +22,6 @@ const LAYERS: &[&str] = &[
     "telemetry",
     "config",
     "problem",
-    "renamed",
     "id",
 ];
 

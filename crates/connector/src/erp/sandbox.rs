@@ -103,17 +103,6 @@ model::token_enum! {
     }
 }
 
-impl InjectedFault {
-    /// The fault with this name, which may be one of the two deprecated names.
-    fn named(name: &str) -> Option<InjectedFault> {
-        match name {
-            "lost-answer" => Some(InjectedFault::LostResponse),
-            "refuse" => Some(InjectedFault::Reject),
-            _ => InjectedFault::from_text(name),
-        }
-    }
-}
-
 /// The choice that the message's order makes with this field of its `extensions`.
 ///
 /// # Errors
@@ -189,7 +178,7 @@ impl Sandbox {
         let fault = choice(
             message,
             FAULT_FIELD,
-            InjectedFault::named,
+            InjectedFault::from_text,
             InjectedFault::TEXTS,
         )?;
 

@@ -6,7 +6,6 @@ use order_service::api;
 use order_service::commands::SPECS;
 use order_service::idempotency::key::{IdempotencyKey, PATTERN};
 use order_service::problem::CATALOGUE;
-use order_service::renamed;
 use serde_json::{Value, json};
 
 use super::{examples_of, faults, made, operation_of, operations, resolved, stored};
@@ -42,8 +41,7 @@ fn every_route_that_writes_is_a_listed_command_or_only_queues_work() {
     let writes = routes
         .iter()
         .map(|(method, path)| (method.as_str(), *path))
-        .filter(|(method, _)| *method != "GET")
-        .filter(|(_, path)| !renamed::ROUTES.iter().any(|route| route.old == *path));
+        .filter(|(method, _)| *method != "GET");
     let commands = SPECS
         .iter()
         .map(|spec| (spec.method.as_str(), spec.route))

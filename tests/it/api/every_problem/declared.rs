@@ -22,8 +22,6 @@ pub struct Operation {
     pub command: Option<String>,
     /// The scope that it needs.
     pub scope: Option<String>,
-    /// Whether it is the old path of a renamed route.
-    pub is_deprecated: bool,
     /// Its problems by status.
     pub problems: BTreeMap<u16, Declared>,
 }
@@ -47,7 +45,6 @@ impl Operation {
                 path: path.to_owned(),
                 command: text(&described["x-idempotency"]["command"]),
                 scope: text(&described["security"][0]["apiKey"][0]),
-                is_deprecated: described["deprecated"] == true,
                 problems: problems(document, &described["responses"]),
             })
             .collect()

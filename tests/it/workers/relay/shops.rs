@@ -28,7 +28,7 @@ fn tell(world: &World, channel: &str, how: &[&str]) {
     let arguments = [
         &[
             "shop",
-            "tell",
+            "notify",
             "--tenant",
             TENANT,
             "--channel",
