@@ -50,7 +50,7 @@ impl Issue {
     /// The choices of this issue, or else those that every issue with its code has.
     #[must_use]
     pub fn offered_choices(&self) -> Vec<Choice> {
-        // An issue of version 0.1 has its advice in its text.
+        // An issue that is stored as a whole text has its advice in that text.
         if self.params.text.is_some() {
             return Vec::new();
         }

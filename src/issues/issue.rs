@@ -56,7 +56,7 @@ pub struct Params {
     /// The ERP's number of the order.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub erp_reference: Option<String>,
-    /// The whole text of an issue migrated from version 0.1, which stored no parameters.
+    /// The whole text of an issue that is stored without parameters. No new issue has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
 }
@@ -172,7 +172,7 @@ impl Issue {
 
 /// The subject of the issues about one refund: a digest of the shop's ids.
 ///
-/// The format is frozen, because version 0.1 stored only this digest for the refunds that operators
+/// The format is frozen, because this digest is all that identifies a refund that operators have
 /// booked by hand.
 #[must_use]
 pub fn refund_subject(channel: &str, external_order_id: &str, refund_id: &str) -> String {
@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_subject_of_a_refund_is_the_one_that_version_0_1_stored() {
+    fn the_subject_of_a_refund_never_changes() {
         assert_eq!(
             refund_subject("woocommerce/sk", "30", "31"),
             "dlv_ff1c5fb4d3f9cf847623e7a4b6c27d5d"

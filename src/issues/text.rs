@@ -43,7 +43,7 @@ impl Issue {
     /// Says what is wrong, and what to do.
     #[must_use]
     pub fn wording(&self) -> Wording {
-        // An issue of version 0.1 has its whole text instead of parameters.
+        // A stored issue can have its whole text instead of parameters.
         if let Some(whole_text) = &self.params.text {
             let (first, rest) =
                 split_first_sentence(whole_text).unwrap_or((whole_text.as_str(), ""));
@@ -87,7 +87,7 @@ impl Issue {
     /// What an administrator needs beyond the main text: the original error, and a hint.
     #[must_use]
     pub fn technical_text(&self) -> Option<String> {
-        // An issue of version 0.1 has one text, and that is its main text.
+        // If an issue is stored as a whole text, that is its main text.
         if self.params.text.is_some() {
             return None;
         }

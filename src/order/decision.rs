@@ -576,7 +576,7 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
     let issue = issue_about_amount(CODE, owed - unrecorded_refunds, ledger);
 
     // An issue that an operator has closed for the same amount stays closed. It is recognised by
-    // its amount, because version 0.2 gave it another subject.
+    // its amount, because a stored issue can have a subject of another form.
     let closed_for_same_amount = closed_issues(issues, CODE).find(|closed| {
         closed.subject != UNCONFIRMED && closed.params.amount == issue.params.amount
     });

@@ -18,7 +18,7 @@ use crate::issues::{Issue, IssueCode, IssueList, IssueState};
 use crate::money::Currency;
 use crate::store::order_check::Verdict;
 
-/// Begins the subject of a difference's issue. The subjects of version 0.2 lack it.
+/// Begins the subject of a difference's issue. A stored issue without it names no gaps.
 const SUBJECT_PREFIX: &str = "gap:";
 
 /// An issue states the figures of at most this many differences.
@@ -91,9 +91,9 @@ pub fn review(
             continue;
         }
 
-        let was_accepted = was_accepted_in_version_0_2(issues, issue)
+        let was_accepted = was_accepted_without_figures(issues, issue)
             || (code == IssueCode::PaymentDiffers
-                && was_accepted_in_version_0_3(issues, comparison));
+                && was_accepted_for_single_payments(issues, comparison));
         if !was_accepted {
             issues.set(code, Some(issue.clone()));
         }
@@ -240,9 +240,9 @@ fn explains(cause: &Issue, difference: IssueCode) -> bool {
 }
 
 /// Whether an operator has already accepted the difference in `issue`, by closing an issue with the
-/// same code that version 0.2 had raised.
-fn was_accepted_in_version_0_2(issues: &IssueList, issue: &Issue) -> bool {
-    // Version 0.2 showed no amounts, so nobody has accepted one.
+/// same code whose subject names no gaps.
+fn was_accepted_without_figures(issues: &IssueList, issue: &Issue) -> bool {
+    // Such an issue showed no amounts, so nobody has accepted one.
     if issue.params.amount.is_some() {
         return false;
     }
@@ -251,12 +251,12 @@ fn was_accepted_in_version_0_2(issues: &IssueList, issue: &Issue) -> bool {
         .any(|closed| !closed.subject.starts_with(SUBJECT_PREFIX))
 }
 
-/// Whether an operator has accepted the present difference in money under version 0.3.
+/// Whether an operator has accepted the present difference in money, by closing an issue whose
+/// subject names the gaps of single payments instead of the gap in net paid.
 ///
-/// That version compared single payments, so its issue has another subject. Staff have deleted a
-/// payment of 100, and an operator has accepted that. Net paid is now 100 too low, which stays
-/// accepted. Any other gap is reported.
-fn was_accepted_in_version_0_3(issues: &IssueList, comparison: &Comparison) -> bool {
+/// Staff have deleted a payment of 100, and an operator has closed such an issue. Net paid is now
+/// 100 too low, which stays accepted. Any other gap is reported.
+fn was_accepted_for_single_payments(issues: &IssueList, comparison: &Comparison) -> bool {
     let mut old_gaps = Vec::new();
     let mut accepted_gap = Decimal::ZERO;
 
@@ -268,7 +268,7 @@ fn was_accepted_in_version_0_3(issues: &IssueList, comparison: &Comparison) -> b
             old_gaps.push((DifferenceKind::Payer, payment.name.as_str(), gap));
         }
 
-        // Version 0.3 stated payouts, too, as amounts above zero.
+        // Such a subject states payouts, too, as amounts above zero.
         let is_payout = payment.name.starts_with("refund ");
         accepted_gap += if is_payout { -gap } else { gap };
     }

@@ -151,7 +151,7 @@ fn read_lowered_lines(row: &OrderRow) -> Result<BTreeSet<String>, DbError> {
 struct LoadedRefunds {
     /// The refunds whose split into credit, repayment and waived money is stored.
     with_split: Vec<RefundEntry>,
-    /// The refunds that a version before 0.3 has stored, each with its id. The ledger splits them.
+    /// The refunds whose row has no split, each with its id. The ledger splits them.
     without_split: Vec<(Option<String>, Refund)>,
 }
 

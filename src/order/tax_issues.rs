@@ -134,7 +134,7 @@ pub(super) fn issue_of_flaw(kind: DocumentKind, flaw: &Flaw, ledger: &Ledger) ->
 
     let (subject, detail) = match flaw {
         Flaw::MissingSetting(setting) => return issue_of_setting(setting),
-        // Version 0.3 raised this issue without a subject, and an operator may have closed it.
+        // The subject stays empty, so that an issue that an operator has closed stays closed.
         Flaw::Total { expected, found } => (
             "",
             format!(

@@ -29,7 +29,7 @@ pub struct RefundRow {
     pub external_refund_id: Option<String>,
     /// The normalised request body.
     pub document: String,
-    /// Its [`Split`], as JSON. A refund from before version 0.3 has none until its order changes.
+    /// Its [`Split`], as JSON. A row without one gets it when its order changes.
     pub split: Option<String>,
     /// When it was created.
     pub created_at: db::Timestamp,

@@ -33,7 +33,7 @@ pub fn read<T: Body>(text: &str) -> T {
     T::read(&model::json::parse(text.as_bytes()).unwrap()).unwrap()
 }
 
-/// A fault that is planted to show that the simulation finds it. Version 0.2 had the first three.
+/// A fault that is planted to show that the simulation finds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
     /// Every refund gets a credit note, also after the sale was reduced.
@@ -399,7 +399,7 @@ impl Service {
             shipped_at: self.shipped_at,
             corrected_at: None,
             has_corrected_address: false,
-            has_only_old_refunds: false,
+            has_refunds_without_split: false,
             manual_bookings: self.manual_bookings.clone(),
         }
     }

@@ -78,8 +78,8 @@ pub(super) fn all(schemas: &mut Schemas) -> Paths {
     webhooks.path("lookup", lookup).build()
 }
 
-/// The events that every ERP gets. `desired` is optional in these, because an event that version
-/// 0.3 queued lacks it.
+/// The events that every ERP gets. `desired` is optional in these, because an event that has
+/// waited in the outbox since before an upgrade can lack it.
 fn erp_events(schemas: &mut Schemas) -> [Event; 5] {
     let order = snapshot(schemas, "OrderSnapshot", Order::SCHEMA);
     let desired = desired_state(schemas);
@@ -262,16 +262,16 @@ fn with_refunds(schemas: &mut Schemas, body: ObjectBuilder) -> ObjectBuilder {
         .required("earlierRefunds")
 }
 
-/// The fields of the split are optional, because an event that version 0.2 queued lacks them.
+/// The fields of the split are optional, because a stored event can lack them.
 fn with_refund_fields(schemas: &mut Schemas, object: ObjectBuilder) -> ObjectBuilder {
     let line = snapshot(schemas, RefundedLine::SCHEMA.name, RefundedLine::SCHEMA);
     let credited_items = ArrayBuilder::new().items(line).description(Some(
-        "`items`, as far as they are credited. An event from before version 0.3 lacks this field, `creditedAmount` \
-         and `repaidAmount`: all of it is a credit.",
+        "`items`, as far as they are credited. If an event lacks this field, `creditedAmount` and \
+         `repaidAmount`, all of the refund is a credit.",
     ));
     let paid_out = decimal_text(
         "The part of `amount` that has gone back to the customer. It is 0 for a refund before the payment. An event \
-         of version 0.3 lacks this field.",
+         that was queued before an upgrade can lack this field.",
     );
 
     schemas

@@ -43,8 +43,8 @@ pub struct ManualBooking {
     pub currency: Option<String>,
     /// When the customer paid, for a payment.
     pub paid_at: Option<Timestamp>,
-    /// The lines that a refund names. Empty if the service could not read them, and for a refund
-    /// that version 0.3.0 has left to an operator.
+    /// The lines that a refund names. Empty if the service could not read them, or if the
+    /// booking was stored without them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lines: Vec<ManualLine>,
 }

@@ -192,7 +192,7 @@ pub fn replace(
         ..old.clone()
     });
     let new = of(new);
-    // Version 0.1 kept the spaces around an address.
+    // A stored term can still have the spaces around an address.
     ended.extend(
         old.customer
             .iter()
@@ -262,7 +262,7 @@ pub fn find(db: &mut Db, tenant_id: &TenantId, value: &str) -> Result<Vec<OrderI
             .filter(orders::tenant_id.eq(tenant_id))
             .select(orders::order_id)
     };
-    // Version 0.1 stored order numbers in their own case.
+    // Ids are stored in their own case, and so are some order numbers.
     let mut spellings = BTreeSet::from([value.to_owned(), fold(value)]);
     // Shops print an order number with this sign.
     spellings.extend(value.strip_prefix('#').map(fold));

@@ -100,7 +100,7 @@ pub struct ShopFacts {
     pub first_day: Option<NaiveDate>,
     /// Orders that were imported before this time may have been read without checkout fields.
     pub reading_changed_at: Option<Timestamp>,
-    /// For how long idempotency keys, and the refund markers of version 0.1, are kept.
+    /// For how long idempotency keys are kept. An older refund is never sent.
     pub key_retention: Duration,
 }
 
@@ -168,8 +168,8 @@ pub struct OurOrder {
     pub refunds: Vec<(String, bool)>,
     /// What staff have booked by hand, and the service must never send.
     pub manual_bookings: Vec<ManualBooking>,
-    /// Whether it has refunds, and has not changed since version 0.2 recorded them.
-    pub has_only_old_refunds: bool,
+    /// Whether it has refunds without a stored split. Any change of the order stores their splits.
+    pub has_refunds_without_split: bool,
     /// When it was imported.
     pub created_at: Timestamp,
     /// When its first shipment became known.

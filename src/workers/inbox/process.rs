@@ -393,7 +393,7 @@ impl EventJob<'_> {
     }
 
     /// Whether a poll has brought a snapshot that was processed long ago, although no record of it
-    /// is left. Version 0.1 kept nothing of a snapshot after the response TTL, and each poll of a
+    /// is left. An order can lack that record once the response TTL has passed, and each poll of a
     /// quiet shop returns its last order again.
     fn is_forgotten_snapshot(&self, modified_at: Timestamp, our_updated_at: Timestamp) -> bool {
         let is_older_than_ttl = modified_at + self.inbox.response_ttl <= self.event.received_at;
@@ -849,8 +849,7 @@ fn load_our_order(
     let refund_rows = refund::of_order(db, &key.tenant_id, &row.order_id)?;
     let shipment_rows = shipment::of_orders(db, &key.tenant_id, &[&row.order_id])?;
 
-    // Version 0.2 stored no split of a refund into credit and repayment.
-    let has_only_old_refunds = refund_rows.iter().any(|refund| refund.split.is_none());
+    let has_refunds_without_split = refund_rows.iter().any(|refund| refund.split.is_none());
 
     // The inbox submits its commands as a client that is named after the shop's channel.
     let refunds = refund_rows.into_iter().filter_map(|refund| {
@@ -876,7 +875,7 @@ fn load_our_order(
         version: row.version,
         refunds: refunds.collect(),
         manual_bookings: row.manual_bookings()?,
-        has_only_old_refunds,
+        has_refunds_without_split,
         created_at: row.created_at,
         shipped_at,
         corrected_at: shop::corrected_at(db, key, &row, &edits)?,

@@ -647,7 +647,7 @@ on_either_database! {
         newer.assert_issue_says(&["30.00 EUR in the shop and 0.00 EUR in the ERP", "BNK/9", &older.id]);
     }
 
-    async fn a_difference_that_was_accepted_in_version_0_3_stays_accepted(world: World) {
+    async fn a_difference_that_was_accepted_for_a_single_payment_stays_accepted(world: World) {
         let order = PaidOrder::new(&world).await;
         let mut sale = order.sale();
         order.check(&sale);

@@ -199,7 +199,7 @@ fn another_issue_hides_only_the_differences_that_it_can_explain() {
         (C::PaymentNotSent, IssueState::Open, "net_paid", false),
         (C::PaymentNotSent, IssueState::Open, "shortfall", true),
         (C::ChangeRejected, IssueState::Open, "shortfall", true),
-        // As version 0.2 has closed it.
+        // Closed with a subject that names no gaps.
         (C::ShortDelivery, IssueState::Closed, "shortfall", false),
         (
             C::ShortDelivery,
@@ -611,7 +611,7 @@ impl ShopCase {
             shipped_at: (self.shipped != Fulfilment::Open).then(|| at(2)),
             corrected_at: None,
             has_corrected_address: false,
-            has_only_old_refunds: false,
+            has_refunds_without_split: false,
             manual_bookings: Vec::new(),
         })
     }

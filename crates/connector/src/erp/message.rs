@@ -259,7 +259,7 @@ fn with_split(entry: &RefundEntry) -> Json {
     Json::Object(fields)
 }
 
-/// A stored refund as far as it is a credit. One from before version 0.3 is all credit.
+/// A stored refund as far as it is a credit. One without `creditedAmount` is all credit.
 fn credit(stored: &Json) -> Option<Refund> {
     let refund = Refund::read(stored)?;
     let Some(amount) = stored.text("creditedAmount") else {
@@ -302,7 +302,7 @@ pub struct Content {
     pub releases_hold: bool,
     /// What is to be booked. The payload has it under its older name, `settlement`.
     pub bookkeeping: Option<BookkeepingRequest>,
-    /// The desired state, after its sequence. No message of version 0.3.0 has one.
+    /// The desired state, after its sequence. A stored message may lack it.
     pub desired: Option<(i64, DesiredState)>,
 }
 
@@ -357,7 +357,7 @@ mod tests {
         assert_eq!(
             credit(&entry.refund.to_json()),
             Some(entry.refund),
-            "a payload of version 0.2"
+            "a payload without a split"
         );
     }
 

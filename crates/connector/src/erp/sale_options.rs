@@ -340,7 +340,7 @@ struct KindCode {
     code: String,
 }
 
-/// The stored form of a kind's codes. Up to version 0.3 a kind had only one.
+/// The stored form of a kind's codes: a single text, or a list.
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum StoredCodes {

@@ -30,8 +30,8 @@ token_enum! {
         Excess = "excess",
         /// Invoices less credit notes are not the net sale.
         NetSale = "net_sale",
-        /// A booked payment has another amount, or is gone. Only comparisons that version 0.3.0 has
-        /// stored have this kind.
+        /// A booked payment has another amount, or is gone. No comparison finds this kind, but a
+        /// stored one can have it.
         Payment = "payment",
         /// Unmatched money is booked on another customer than the invoice. The difference names one
         /// of those bookings, and both of its figures are the unmatched amount.

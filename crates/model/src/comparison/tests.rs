@@ -482,7 +482,7 @@ fn what_staff_do_to_an_invoice_does_not_make_it_lost() {
     ]);
 }
 
-// Sections that a sale lacks, and rows of earlier versions.
+// Sections that a sale lacks, and stored comparisons of another shape.
 
 #[test]
 fn a_missing_section_is_not_checked() {
@@ -521,7 +521,7 @@ fn lines_and_shipments_alone_show_only_a_shortfall_or_a_cancellation() {
 }
 
 #[test]
-fn a_comparison_of_version_0_3_0_is_read_and_remembered() {
+fn a_stored_comparison_of_single_payments_is_read_and_remembered() {
     let stored = br#"{"shopNetSale":"100","erpNetSale":"100",
         "books":{"total":"100","toInvoice":"0","reversed":"0",
             "documents":[{"kind":"invoice","number":"I1","posted":true,"total":"100"}]},

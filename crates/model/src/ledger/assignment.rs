@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refund_of_version_0_3_raises_no_question() {
+    fn a_refund_that_is_not_marked_as_asked_raises_no_question() {
         let mut ledger = play("pay 100, ship 7, refund 10 mug 1").unwrap();
         ledger.refunds[0].split.is_asked = false;
 

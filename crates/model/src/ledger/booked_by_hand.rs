@@ -124,7 +124,7 @@ impl Ledger {
 
     /// What counts as waived, although it was refunded after the payment that was booked by hand.
     ///
-    /// Version 0.3.0 left a refund waived if it was recorded while that payment waited in an issue.
+    /// A refund can be stored as waived because it came while that payment waited in an issue.
     /// Such an order keeps its balance, and seems overpaid. But the customer has got that money.
     #[must_use]
     pub fn waived_after_payment(&self) -> Decimal {

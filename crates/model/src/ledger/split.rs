@@ -36,7 +36,7 @@ crate::body! {
         /// The `lineId`s for which the service assigned the refund to an unshipped piece, although
         /// the shop could have meant a shipped one.
         assumed_unshipped: List<Text<1, 64>, 0, MAX_LINES>,
-        /// Whether an operator is asked about those lines. Version 0.3.0 did not ask.
+        /// Whether an operator is asked about those lines. A stored split may lack this field.
         is_asked: bool = false,
     }
 }
@@ -373,7 +373,7 @@ impl Ledger {
     /// Whether this line of a refund can be meant to return an overpayment, because an edit has
     /// reduced the line or has granted a discount.
     fn may_be_overpaid(&self, item: &RefundedLine) -> bool {
-        // Version 0.2 did not record what an edit lowered, so any line can be the cause.
+        // Without a record of what an edit has lowered, any line can be the cause.
         if self.lowered_lines.is_empty() || self.lowered_lines.contains(&item.line_id) {
             return true;
         }
@@ -561,8 +561,8 @@ impl Ledger {
         }
     }
 
-    /// Splits and adds refunds that have no stored split: those that a version before 0.3 recorded,
-    /// and those that were booked by hand. `refunds` has each one with its id, oldest first.
+    /// Splits and adds refunds that have no stored split: those whose row lacks it, and those that
+    /// were booked by hand. `refunds` has each one with its id, oldest first.
     ///
     /// Nothing says whether these refunds came before the payment, so the figures decide. An order
     /// of 100 has a payment of 90 and a refund of 10. The refund explains the missing 10, so it

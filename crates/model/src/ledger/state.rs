@@ -31,7 +31,7 @@ token_enum! {
         Operator = "operator",
         /// The ERP's staff.
         Erp = "erp",
-        /// Version 0.1 did not record who cancelled.
+        /// The order's row does not say who cancelled.
         Unknown = "unknown",
     }
 }

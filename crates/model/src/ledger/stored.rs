@@ -64,7 +64,7 @@ impl StoredLedger {
 impl Ledger {
     /// Rebuilds a ledger. No rule is checked, because the rules held when the facts were stored.
     ///
-    /// Refunds of versions before 0.3 and money that was booked by hand are added afterwards, with
+    /// Refunds without a split and money that was booked by hand are added afterwards, with
     /// [`Ledger::add_refunds_without_split`] and [`Ledger::add_booked_by_hand`].
     #[must_use]
     pub fn from_stored(stored: StoredLedger) -> Ledger {

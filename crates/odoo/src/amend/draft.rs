@@ -226,11 +226,11 @@ async fn find(
     refund: &RefundEntry,
     content: &Order,
 ) -> Result<Option<FoundNote>, Failure> {
-    // Version 0.1 used the refund's id as the credit note's reference.
+    // An existing credit note can have the refund's id as its reference.
     let reference = order_number(content).unwrap_or(&refund.refund.order_id);
     let shops_id = refund.refund.external_refund_id.as_ref();
-    let former_reference = shops_id.or(refund.id.as_ref());
-    let likely = json!([["ref", "in", [reference, former_reference]]]);
+    let refund_id = shops_id.or(refund.id.as_ref());
+    let likely = json!([["ref", "in", [reference, refund_id]]]);
 
     let name = external_id(session.tenant, refund);
     let found = lookup::by_external_id(session, DOCUMENT, &name, likely).await?;

@@ -63,7 +63,7 @@ pub(super) enum Origin {
     /// It is the order's line with this `lineId`.
     Line(String),
     Rounding,
-    /// Staff have added the line, or the order's line has no id, or version 0.1 has exported it.
+    /// Staff have added the line, or the order's line has no id, or its export gave it none.
     Unknown,
 }
 

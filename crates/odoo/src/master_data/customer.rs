@@ -303,8 +303,8 @@ async fn address(
 ) -> Result<i64, Failure> {
     let api = &session.api;
 
-    // Version 0.2 had no states. Its contacts, and every external id, have the region as a street
-    // line.
+    // An existing contact can have the region as a street line instead of a state. Every external
+    // id is derived from that form.
     let without_state = family.columns(address);
     let mut columns = with_state(api, without_state.clone(), address).await?;
     if let Some(id) = family

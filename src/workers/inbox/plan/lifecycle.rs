@@ -230,14 +230,14 @@ impl InboxPlanner<'_> {
             return false;
         }
 
-        // Version 0.2 took every refund of a completed order for a return. Such a sale stays as it
-        // is, unless a new refund arrives.
-        let is_return_of_old_version = current.completed
+        // If a completed order's refunds have no stored split, they were taken for a return. Such a
+        // sale stays as it is, unless a new refund arrives.
+        let was_taken_for_return = current.completed
             && current.stage == Stage::Refunded
             && ours.ledger.state() == OrderState::Confirmed
-            && ours.has_only_old_refunds
+            && ours.has_refunds_without_split
             && self.unrecorded_refunds(ours).is_zero();
-        if is_return_of_old_version {
+        if was_taken_for_return {
             return false;
         }
 

@@ -534,7 +534,7 @@ impl<'a> InboxPlanner<'a> {
         }
     }
 
-    /// The `returnedVia` of a new refund. Without it, the command has the body of version 0.3.
+    /// The `returnedVia` of a new refund.
     ///
     /// A refund through the gateway needs none. A shop without an API never says how the money went
     /// back, which is worth recording only if it stops a payout. Payouts that are switched on later
@@ -548,8 +548,8 @@ impl<'a> InboxPlanner<'a> {
         refund.returned_via
     }
 
-    /// Whether a refund is older than the key retention. Version 0.1 forgot after that time that an
-    /// operator had booked a refund by hand, so sending it now could book it twice.
+    /// Whether a refund is older than the key retention. An operator may have booked such a refund
+    /// by hand without any mark of that being left, so sending it now could book it twice.
     fn is_too_old_to_send(&self, ours: &OurOrder, refunded_at: Option<Timestamp>) -> bool {
         // A refund without a date may be as old as the order.
         let refunded_at = refunded_at.unwrap_or(ours.created_at);
@@ -558,8 +558,8 @@ impl<'a> InboxPlanner<'a> {
 
     /// The body of `refunds.create`. Frozen: a retry must have the same fingerprint.
     ///
-    /// Version 0.3 sent neither `taxes` nor `returnedVia`. A refund that it has recorded keeps that
-    /// reading, because a recorded refund is never submitted again.
+    /// A refund that was recorded without `taxes` or `returnedVia` keeps that reading,
+    /// because a recorded refund is never submitted again.
     fn refund_body(&self, ours: &OurOrder, refund: &ShopRefund) -> Value {
         let items: Vec<Value> = refund
             .lines

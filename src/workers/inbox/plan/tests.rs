@@ -69,7 +69,7 @@ fn in_sync() -> InboxFacts {
         shipped_at: None,
         corrected_at: None,
         has_corrected_address: false,
-        has_only_old_refunds: false,
+        has_refunds_without_split: false,
         manual_bookings: Vec::new(),
     };
     let key_retention = Duration::from_hours(1_000);
@@ -658,7 +658,7 @@ fn events_without_a_snapshot() {
     ]);
 }
 
-/// Version 0.3 read no tax figures. A refund that it has recorded must not be sent again with them.
+/// A refund that was recorded without tax figures must not be sent again with them.
 #[test]
 fn only_a_new_refund_is_sent_with_its_tax() {
     let taxed = |order: &mut Order| {

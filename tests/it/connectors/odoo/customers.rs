@@ -192,7 +192,7 @@ async fn a_person_and_their_company_with_one_account_are_two_customers() {
     }
 }
 
-/// Version 0.3 has created customers with these ids, and an order without an e-mail address finds
+/// Existing customers have these ids, and an order without an e-mail address finds
 /// its customer only by them.
 #[actix_web::test]
 async fn the_first_buyer_keeps_the_external_id_of_the_account() {

@@ -1,5 +1,5 @@
-//! The commands and keys that the recorded webhooks produce. `golden.txt` was recorded with version
-//! 0.1. A difference means that a retry across an upgrade would not find its earlier effect.
+//! The commands and keys that the recorded webhooks produce. `golden.txt` never changes: a
+//! difference means that a retry across an upgrade would not find its earlier effect.
 
 use std::collections::HashSet;
 use std::fmt::Write;
