@@ -6,7 +6,7 @@ CARGO ?= cargo
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 
 .DEFAULT_GOAL := help
-.PHONY: help run demo build docs test test-erp test-odoo test-odoo-short test-shop test-server package test-breaks test-clients test-desk simulate simulate-api bench bench-growth bench-stock bench-odoo dist chaos bench-faults lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
+.PHONY: help run demo build docs test test-erp test-odoo test-odoo-short test-shop test-server package test-breaks test-clients test-desk simulate simulate-api bench bench-growth bench-stock bench-odoo dist chaos lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -74,9 +74,6 @@ chaos: ## run the chaos tests and write docs/chaos-report.md (options: MINUTES=3
 	$(CARGO) build --locked --release --bin order-service
 	TEST_PROGRAM=$(abspath $(TARGET))/release/order-service \
 		$(CARGO) test --locked --test chaos -- --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED)) --report docs/chaos-report.md
-
-# The former name of `chaos`.
-bench-faults: chaos
 
 test-desk: ## run the browser tests of the operator UI (installs Chromium, and an OpenID provider in target/; needs Node.js 20)
 	@sh tests/tools/need-postgres.sh

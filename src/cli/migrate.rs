@@ -11,13 +11,9 @@ use order_service::db::{self, VersionMismatch};
 use super::CliError;
 
 #[derive(Args)]
-#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Migrate {
     #[command(subcommand)]
     command: Option<Command>,
-    /// The former name of `delete-all-data`. Other tools undo only one migration under this name.
-    #[arg(long, hide = true)]
-    down: bool,
 }
 
 #[derive(Subcommand)]
@@ -36,9 +32,6 @@ enum Command {
 pub(crate) fn run(config: &Config, migrate: &Migrate) -> Result<ExitCode, CliError> {
     let url = &config.database;
     match migrate.command {
-        None if migrate.down => {
-            return Err("nothing was changed: --down deleted all data, and is now 'migrate delete-all-data'".into());
-        }
         None => {
             app::wait_for_database(config)?;
             let applied = db::migrate_unless_served(url)?;

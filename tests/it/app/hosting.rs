@@ -203,7 +203,6 @@ fn migrations_can_be_a_separate_step() {
         expect(&["migrate"], 0, &format!("migrations applied now: {all}\n"));
         expect(&["migrate"], 0, "migrations applied now: 0\n");
         drop(Process::serve(database.url(), &off));
-        expect(&["migrate", "--down"], 1, "nothing was changed");
         expect(&["migrate", "delete-all-data"], 2, "--yes");
         expect(
             &["migrate", "status"],
