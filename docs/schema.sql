@@ -276,8 +276,6 @@ CREATE INDEX orders_changed ON orders (tenant_id, updated_at)
     WHERE version > 1;
 CREATE INDEX orders_refused ON orders (tenant_id, updated_at, operation_id)
     WHERE status = 'rejected' AND given_up_at IS NULL;
-CREATE INDEX orders_to_reindex ON orders (tenant_id, payment_status)
-    WHERE payment_status IS NULL;
 CREATE INDEX orders_with_debt ON orders (tenant_id, payment_status, currency, debt)
     WHERE debt <> 0;
 CREATE INDEX orders_with_rare_status ON orders (tenant_id, created_at, order_id)

@@ -8,12 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
-use order_service::api::{self, search};
+use order_service::api;
 use order_service::app::{self, App, DemoKeys, StandaloneRelay};
 use order_service::config::{self, Config};
 use order_service::db::{self, Db, MigrationStatus, Pool};
 use order_service::id::TenantId;
-use order_service::store::api_key;
 use order_service::telemetry::{COMMIT, VERSION, logging, trace};
 use order_service::workers::retention::{self, Cleaner, Due, SweepStep};
 
@@ -85,9 +84,6 @@ enum Command {
     Retention(Retention),
     /// Permanently remove personal data from finished orders.
     Erase(cli::erase::Erase),
-    /// Add the orders of earlier versions to the search, the payment filter and the money owed.
-    /// Run it once after the upgrade. Safe while the service runs.
-    Reindex,
     /// Manage API keys.
     #[command(subcommand)]
     Key(cli::key::Command),
@@ -172,7 +168,6 @@ fn run(command: Command) -> Result<ExitCode, CliError> {
         Command::Notify(command) => cli::notify::run(&config, command)?,
         Command::Retention(Retention::Run { dry_run, force }) => clean(&config, dry_run, force)?,
         Command::Erase(args) => cli::erase::run(&config, &args)?,
-        Command::Reindex => reindex(&config)?,
         Command::Key(command) => cli::key::run(&config, command)?,
         Command::Person(command) => cli::person::run(&config, command)?,
         Command::Openapi | Command::Settings => {
@@ -232,7 +227,7 @@ fn serve(config: Config) -> Result<(), CliError> {
 
 fn relay(config: Config) -> Result<(), CliError> {
     let _export = start(&config)?;
-    app::prepare_schema(&config, db::migrate_unless_served)?;
+    app::prepare_schema(&config, app::migrate_unless_served)?;
     until_stopped(async {
         let relay = StandaloneRelay::build(config)?;
         log::info!("relay started");
@@ -273,15 +268,6 @@ fn print_first_steps(address: std::net::SocketAddr, DemoKeys { shop: key, desk }
          Follow it at the desk. This link contains a separate API key:\n\n  http://{address}/desk/sign-in#{desk}\n",
         intent = uuid::Uuid::new_v4(),
     );
-}
-
-fn reindex(config: &Config) -> Result<(), CliError> {
-    let mut db = cli::open_existing(config)?;
-    for tenant_id in api_key::tenants(&mut db)? {
-        let orders = search::reindex(&mut db, &tenant_id)?;
-        cli::report(format!("{tenant_id}\t{orders} orders indexed"));
-    }
-    Ok(())
 }
 
 fn clean(config: &Config, dry_run: bool, force: bool) -> Result<(), CliError> {

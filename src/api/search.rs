@@ -10,11 +10,9 @@ use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::claim;
 use crate::idempotency::operation::retained;
-use crate::order::ledger;
 use crate::order::verdicts::{self, Checking, Window};
-use crate::store::order::{self, Fulfilment, PaymentStatus, Status, debts, names};
+use crate::store::order::{Fulfilment, PaymentStatus, Status, debts, names};
 use crate::store::order_check::Verdict;
-use crate::store::{payment, shipment};
 use crate::{after_cursor, on_db, up_to_cursor};
 
 /// Whose operations and idempotency keys a search may use.
@@ -338,52 +336,4 @@ fn of_operations(
         .select(operations::order_id))
         .load(conn))?;
     Ok(found.into_iter().flatten().collect())
-}
-
-/// Orders per transaction of [`reindex`]. They are locked meanwhile.
-const REINDEX_BATCH: i64 = 100;
-
-/// Adds the search terms and debts that a tenant's orders lack, because an earlier version stored them.
-/// Returns the number of orders. It is idempotent, and safe while the service runs.
-pub fn reindex(db: &mut Db, tenant_id: &TenantId) -> Result<usize, DbError> {
-    let mut after = OrderId::default();
-    let mut count = 0;
-    loop {
-        let ids: Vec<OrderId> = on_db!(&mut *db, conn => orders::table
-            .filter(orders::tenant_id.eq(tenant_id))
-            .filter(orders::order_id.gt(&after))
-            .order(orders::order_id)
-            .select(orders::order_id)
-            .limit(REINDEX_BATCH)
-            .load(conn))?;
-        let Some(last) = ids.last() else {
-            return Ok(count);
-        };
-        let batch: Vec<&OrderId> = ids.iter().collect();
-        db.transaction(db::LOCK_WAIT, |db| reindex_batch(db, tenant_id, &batch))?;
-        after.clone_from(last);
-        count += ids.len();
-    }
-}
-
-fn reindex_batch(db: &mut Db, tenant_id: &TenantId, order_ids: &[&OrderId]) -> Result<(), DbError> {
-    // Without the lock, this could restore a name that `erase` is removing.
-    let rows = order::lock_all(db, tenant_id, order_ids)?;
-    let mut terms = Vec::new();
-    for row in &rows {
-        let ledger = ledger::load(db, tenant_id, row)?;
-        debts::backfill(db, tenant_id, &row.order_id, &ledger)?;
-        let content = names::of(ledger.order());
-        let payments = payment::of_order(db, tenant_id, &row.order_id)?
-            .into_iter()
-            .filter_map(|paid| paid.reference);
-        let values = content
-            .into_iter()
-            .chain(payments)
-            .chain(row.erp_reference.clone());
-        terms.extend(values.map(|value| (&row.order_id, value)));
-    }
-    names::add(db, tenant_id, terms)?;
-    let shipments = shipment::of_orders(db, tenant_id, order_ids)?;
-    shipment::index(db, &shipments)
 }

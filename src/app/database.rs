@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::config::{Config, DatabaseUrl};
 use crate::db::{self, Db, MigrateError, OpenError};
+use crate::order::backfill;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -33,6 +34,16 @@ pub fn wait_for_database(config: &Config) -> Result<(), OpenError> {
         thread::sleep(RETRY_INTERVAL);
     }
     Ok(())
+}
+
+/// Applies all pending migrations, converts the rows that they leave, and returns their versions.
+pub fn migrate(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
+    db::migrate(url, backfill::after_migrations)
+}
+
+/// Like [`migrate`], for a process that does not serve the database.
+pub fn migrate_unless_served(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
+    db::migrate_unless_served(url, backfill::after_migrations)
 }
 
 /// Applies pending migrations with `migrate`, or only checks that there are none if

@@ -34,7 +34,7 @@ mod database;
 mod standalone_relay;
 
 use background::Task;
-pub use database::{prepare_schema, wait_for_database};
+pub use database::{migrate, migrate_unless_served, prepare_schema, wait_for_database};
 pub use standalone_relay::StandaloneRelay;
 
 /// How long shutdown waits for delivery attempts after the port is closed. It is short, so that a
@@ -87,7 +87,7 @@ impl App {
     /// enabled.
     pub fn build(config: Config) -> Result<App, StartError> {
         let state = web::Data::new(AppState::open(config)?);
-        prepare_schema(&state.config, db::migrate)?;
+        prepare_schema(&state.config, migrate)?;
         if !state.config.key_sign_in {
             end_sessions_of_keys(&state.config)?;
         }

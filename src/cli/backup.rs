@@ -3,6 +3,7 @@
 use std::io::{Write, stdout};
 use std::path::Path;
 
+use order_service::app;
 use order_service::config::DatabaseUrl;
 use order_service::db::backup::{self, Restore};
 use order_service::db::{self, Db};
@@ -46,7 +47,7 @@ pub(crate) fn restored(url: &DatabaseUrl) -> Result<(), CliError> {
 /// Migrates the database and marks its pending messages as possibly delivered. Returns their number
 /// and the database time.
 fn mark_possibly_delivered(url: &DatabaseUrl) -> Result<(usize, db::Timestamp), CliError> {
-    db::migrate(url)?;
+    app::migrate(url)?;
     let mut db = Db::open(url)?;
     let now = db.now()?;
     let mut pending = 0;

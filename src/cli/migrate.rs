@@ -34,7 +34,7 @@ pub(crate) fn run(config: &Config, migrate: &Migrate) -> Result<ExitCode, CliErr
     match migrate.command {
         None => {
             app::wait_for_database(config)?;
-            let applied = db::migrate_unless_served(url)?;
+            let applied = app::migrate_unless_served(url)?;
             for version in &applied {
                 progress(config, &format!("applied {version}"))?;
             }
@@ -70,7 +70,7 @@ fn progress(config: &Config, line: &str) -> io::Result<()> {
 fn status(url: &DatabaseUrl) -> Result<ExitCode, CliError> {
     let status = db::migration_status(url)?;
 
-    // A list would call the baseline pending, although this version cannot apply it.
+    // A list would call migrations pending that this version must not apply.
     if status.is_too_old {
         return Err(VersionMismatch::TooOld.into());
     }

@@ -19,7 +19,7 @@ use std::io::{Write, stderr, stdout};
 
 use order_service::app;
 use order_service::config::Config;
-use order_service::db::{self, Db};
+use order_service::db::Db;
 use order_service::id::TenantId;
 use order_service::store::audit_log::security::{self, Action, Event};
 use url::{Position, Url};
@@ -30,7 +30,7 @@ pub(crate) type CliError = Box<dyn std::error::Error>;
 /// Opens an existing database and applies pending migrations, unless `ORDERS_MIGRATE` is off.
 pub(crate) fn open_existing(config: &Config) -> Result<Db, CliError> {
     let db = Db::open(&config.database)?;
-    app::prepare_schema(config, db::migrate_unless_served)?;
+    app::prepare_schema(config, app::migrate_unless_served)?;
     Ok(db)
 }
 

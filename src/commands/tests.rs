@@ -25,7 +25,7 @@ const ORDER: &str = r#"{"customerId":"c","items":[{"sku":"A","qty":2}],"currency
 fn database() -> (TempDir, Db) {
     let home = tempfile::tempdir().unwrap();
     let url = DatabaseUrl::Sqlite(home.path().join("orders.db"));
-    migrate(&url).unwrap();
+    migrate(&url, |_, _| Ok(())).unwrap();
     let mut db = Db::open(&url).unwrap();
     internal::issue(&mut db, &"t".into(), "c", &[CreateOrder::SPEC.scope]).unwrap();
     (home, db)

@@ -242,7 +242,7 @@ mod tests {
         let backup = directory.path().join("backup.db");
         std::os::unix::fs::symlink("orders.db", &link).unwrap();
         let url = DatabaseUrl::Sqlite(link.clone());
-        crate::db::migrate(&url).unwrap();
+        crate::db::migrate(&url, |_, _| Ok(())).unwrap();
         create(&url, &backup).unwrap();
         let previous = Restore::begin(&url, &backup, false)
             .unwrap()

@@ -283,7 +283,7 @@ impl Db {
 
     /// A failure is only logged, so that the caller reports the original error. The pool closes a
     /// connection that is still in a transaction, and the database then rolls back.
-    fn rollback(&mut self) {
+    pub(super) fn rollback(&mut self) {
         if let Err(error) = on_db!(self, conn => AnsiTransactionManager::rollback_transaction(conn))
         {
             log::warn!(error:% = error; "ROLLBACK failed; closing the connection");

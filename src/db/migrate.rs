@@ -1,6 +1,6 @@
 //! Applies and reverts the embedded migrations of both databases.
 
-use diesel::connection::SimpleConnection;
+use diesel::connection::{AnsiTransactionManager, SimpleConnection, TransactionManager};
 use diesel::dsl::sql;
 use diesel::migration::{MigrationConnection, MigrationVersion};
 use diesel::prelude::*;
@@ -8,9 +8,14 @@ use diesel::sql_types::{Bool, Nullable, Text};
 use diesel_migrations::MigrationHarness;
 
 use super::connect::{APPLICATION_NAME, with_setup_timeout};
-use super::migration_status::{POSTGRES, REPLACED, SQLITE};
-use super::{Db, MigrationStatus, OpenError, VersionMismatch, citus, sqlite};
+use super::migration_status::{POSTGRES, SQLITE};
+use super::{Db, DbError, MigrationStatus, OpenError, VersionMismatch, citus, sqlite};
 use crate::config::DatabaseUrl;
+use crate::on_db;
+
+/// Converts the rows that SQL cannot, because that takes the business rules. It gets the versions
+/// of the migrations that were just applied, and runs in their transaction.
+pub type ConvertRows = fn(&mut Db, &[String]) -> Result<(), DbError>;
 
 /// Why the schema could not be brought up to date.
 #[derive(Debug, thiserror::Error)]
@@ -62,15 +67,15 @@ impl From<diesel::result::Error> for MigrateError {
     }
 }
 
-/// Applies all pending migrations, and returns their versions. On Citus it then distributes the
-/// tables that are still local.
+/// Applies all pending migrations together with `convert`, and returns their versions. On Citus it
+/// then distributes the tables that are still local.
 ///
 /// Several processes may run this at once. They serialize on a lock of the migrations table on
 /// PostgreSQL, and on the write lock on SQLite.
 ///
 /// # Errors
 /// If the database cannot be opened, is too old or too new, or a migration fails.
-pub fn migrate(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
+pub fn migrate(url: &DatabaseUrl, convert: ConvertRows) -> Result<Vec<String>, MigrateError> {
     let mut db = Db::open_or_create(url)?;
     // Only a real migration may take unlimited time. A start that hangs on a frozen server must
     // fail, so that the next start can find the new primary.
@@ -81,21 +86,23 @@ pub fn migrate(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
     if is_up_to_date {
         return Ok(Vec::new());
     }
-    match &mut db {
-        Db::Postgres(postgres) => migrate_postgres(postgres.connection()),
-        Db::Citus(postgres) => {
-            let conn = postgres.connection();
-            let applied = migrate_postgres(conn)?;
-            if !citus::is_distributed(conn)? {
-                with_migration_lock(conn, |conn| Ok(citus::distribute(conn)?))?;
-            }
-            Ok(applied)
-        }
-        Db::Sqlite(conn) => conn.immediate_transaction::<_, MigrateError, _>(|conn| {
-            MigrationStatus::of_sqlite(conn)?.require_supported()?;
-            versions(conn.run_pending_migrations(SQLITE))
-        }),
+
+    let applied = with_migration_lock(&mut db, |db| {
+        let applied = apply_pending(db)?;
+        convert(db, &applied).map_err(|error| MigrateError::Failed(error.to_string()))?;
+        Ok(applied)
+    })?;
+
+    if let Db::Citus(postgres) = &mut db
+        && !citus::is_distributed(postgres.connection())?
+    {
+        with_migration_lock(&mut db, |db| {
+            let postgres = db.as_postgres().expect("Citus is PostgreSQL");
+            Ok(citus::distribute(postgres.connection())?)
+        })?;
     }
+
+    Ok(applied)
 }
 
 /// Like [`migrate`], for a process that does not serve the database. It does not upgrade a SQLite
@@ -103,12 +110,15 @@ pub fn migrate(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
 ///
 /// # Errors
 /// [`OpenError::AlreadyServed`] in that case, and those of [`migrate`].
-pub fn migrate_unless_served(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
+pub fn migrate_unless_served(
+    url: &DatabaseUrl,
+    convert: ConvertRows,
+) -> Result<Vec<String>, MigrateError> {
     let _lock = match url {
         DatabaseUrl::Sqlite(path) if needs_upgrade(url) => Some(sqlite::lock_for_serving(path)?),
         _ => None,
     };
-    migrate(url)
+    migrate(url, convert)
 }
 
 /// Whether [`migrate`] would change the schema of an existing SQLite database. Errors are left to
@@ -125,30 +135,24 @@ fn needs_upgrade(url: &DatabaseUrl) -> bool {
 /// # Errors
 /// If the database cannot be opened, is from another version, or a migration fails.
 pub fn revert(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
-    // Diesel would look for a `down.sql` of each replaced migration. The baseline drops their tables.
-    let forget_replaced = format!(
-        "DELETE FROM __diesel_schema_migrations WHERE version IN ('{}')",
-        REPLACED.join("', '")
-    );
-
     let mut db = Db::open(url)?;
-    match &mut db {
-        Db::Postgres(postgres) | Db::Citus(postgres) => {
-            let conn = postgres.connection();
-            create_migrations_table(conn)?;
-            with_migration_lock(conn, |conn| {
-                require_revertible(&MigrationStatus::of_postgres(conn)?)?;
-                conn.batch_execute(&forget_replaced)?;
-                versions(conn.revert_all_migrations(POSTGRES))
-            })
-        }
-        Db::Sqlite(conn) => conn.immediate_transaction::<_, MigrateError, _>(|conn| {
-            require_revertible(&MigrationStatus::of_sqlite(conn)?)?;
-            conn.setup()?;
-            conn.batch_execute(&forget_replaced)?;
-            versions(conn.revert_all_migrations(SQLITE))
-        }),
+    if let Some(postgres) = db.as_postgres() {
+        create_migrations_table(postgres.connection())?;
     }
+
+    with_migration_lock(&mut db, |db| {
+        require_revertible(&MigrationStatus::read(db)?)?;
+
+        match db {
+            Db::Postgres(postgres) | Db::Citus(postgres) => {
+                versions(postgres.connection().revert_all_migrations(POSTGRES))
+            }
+            Db::Sqlite(conn) => {
+                conn.setup()?;
+                versions(conn.revert_all_migrations(SQLITE))
+            }
+        }
+    })
 }
 
 /// This build can run beside a compatible migration of a newer version, but cannot revert it.
@@ -229,13 +233,13 @@ const HAS_CONSTRAINTS: &str = "EXISTS (SELECT FROM pg_constraint WHERE conrelid 
 /// Fails if a process of another version is connected. On SQLite, the lock of the serving process
 /// has this effect.
 fn reject_old_sessions(conn: &mut PgConnection) -> Result<(), MigrateError> {
-    // Since 0.3.0, a session's name ends in its version, as in `order-service/0.3.0`. A name that
-    // the URL has given to this session too says nothing about the version. The sessions of another
+    // A session's name ends in its version, as in `order-service/0.4.0`. A name that the URL has
+    // given to this session too says nothing about the version. The sessions of another
     // installation's role cannot write these tables, and do not count.
     let old_sessions = format!(
         "(SELECT string_agg(DISTINCT coalesce(host(client_addr), 'an unknown address'), ', ') \
          FROM pg_stat_activity WHERE datname = current_database() \
-         AND (application_name = 'order-service' OR application_name LIKE 'order-service/%') \
+         AND application_name LIKE 'order-service/%' \
          AND application_name NOT IN ('{APPLICATION_NAME}', current_setting('application_name')) \
          AND has_table_privilege(usesysid, to_regclass('orders'), 'INSERT'))"
     );
@@ -248,22 +252,25 @@ fn reject_old_sessions(conn: &mut PgConnection) -> Result<(), MigrateError> {
     }
 }
 
-fn migrate_postgres(conn: &mut PgConnection) -> Result<Vec<String>, MigrateError> {
-    let applied = with_migration_lock(conn, |conn| {
-        // A newer version may have migrated the database while this process waited for the lock.
-        let status = MigrationStatus::of_postgres(conn)?;
-        status.require_supported()?;
+/// Applies the pending migrations. The caller holds the migration lock.
+fn apply_pending(db: &mut Db) -> Result<Vec<String>, MigrateError> {
+    // A newer version may have migrated the database while this process waited for the lock.
+    let status = MigrationStatus::read(db)?;
+    status.require_supported()?;
 
-        if status.pending().any(|migration| !migration.is_compatible) {
-            reject_old_sessions(conn)?;
-        }
+    let conn = match db {
+        Db::Postgres(postgres) | Db::Citus(postgres) => postgres.connection(),
+        Db::Sqlite(conn) => return versions(conn.run_pending_migrations(SQLITE)),
+    };
 
-        // All requests queue behind a migration that waits for a table, and a backup can hold one
-        // for hours. An autovacuum yields only after `deadlock_timeout`, one second.
-        conn.batch_execute("SET LOCAL lock_timeout = '1500ms'")?;
-        versions(conn.run_pending_migrations(POSTGRES))
-    });
-    match applied {
+    if status.pending().any(|migration| !migration.is_compatible) {
+        reject_old_sessions(conn)?;
+    }
+
+    // All requests queue behind a migration that waits for a table, and a backup can hold one for
+    // hours. An autovacuum yields only after `deadlock_timeout`, one second.
+    conn.batch_execute("SET LOCAL lock_timeout = '1500ms'")?;
+    match versions(conn.run_pending_migrations(POSTGRES)) {
         Err(MigrateError::Failed(message)) if message.contains("lock timeout") => {
             Err(MigrateError::TableInUse)
         }
@@ -282,21 +289,44 @@ const PUT_OUR_SCHEMA_FIRST: &str = "SELECT set_config('search_path', \
     relnamespace::regnamespace || ',' || current_setting('search_path'), true) \
     FROM pg_class WHERE oid = '__diesel_schema_migrations'::regclass";
 
-/// Runs a schema change in one transaction, one process at a time. There is no statement timeout,
-/// since indexing a large table takes longer than any request may.
+/// Runs a schema change in one transaction, one process at a time.
 fn with_migration_lock<T>(
-    conn: &mut PgConnection,
-    change: impl FnOnce(&mut PgConnection) -> Result<T, MigrateError>,
+    db: &mut Db,
+    change: impl FnOnce(&mut Db) -> Result<T, MigrateError>,
 ) -> Result<T, MigrateError> {
-    conn.transaction(|conn| {
-        conn.batch_execute("SET LOCAL statement_timeout = 0")?;
-        conn.batch_execute("SET LOCAL lock_timeout = 0")?;
-        conn.batch_execute(CANCEL_ON_DISCONNECT)?;
-        conn.batch_execute(PUT_OUR_SCHEMA_FIRST)?;
-        conn.batch_execute("LOCK TABLE __diesel_schema_migrations IN SHARE ROW EXCLUSIVE MODE")?;
-        conn.batch_execute(citus::SEQUENTIAL_MODE)?;
-        change(conn)
-    })
+    match db {
+        Db::Postgres(postgres) | Db::Citus(postgres) => {
+            AnsiTransactionManager::begin_transaction(postgres.connection())?;
+        }
+        Db::Sqlite(conn) => AnsiTransactionManager::begin_transaction_sql(conn, "BEGIN IMMEDIATE")?,
+    }
+
+    let result = lock_migrations(db).and_then(|()| change(db));
+
+    if result.is_ok() {
+        on_db!(db, conn => AnsiTransactionManager::commit_transaction(conn))?;
+    } else {
+        db.rollback();
+    }
+    result
+}
+
+/// Waits for other processes that migrate. It also lifts the statement timeout, since indexing a
+/// large table takes longer than any request may.
+fn lock_migrations(db: &mut Db) -> Result<(), MigrateError> {
+    // On SQLite the transaction already holds the only write lock.
+    let Some(postgres) = db.as_postgres() else {
+        return Ok(());
+    };
+
+    let conn = postgres.connection();
+    conn.batch_execute("SET LOCAL statement_timeout = 0")?;
+    conn.batch_execute("SET LOCAL lock_timeout = 0")?;
+    conn.batch_execute(CANCEL_ON_DISCONNECT)?;
+    conn.batch_execute(PUT_OUR_SCHEMA_FIRST)?;
+    conn.batch_execute("LOCK TABLE __diesel_schema_migrations IN SHARE ROW EXCLUSIVE MODE")?;
+    conn.batch_execute(citus::SEQUENTIAL_MODE)?;
+    Ok(())
 }
 
 /// A schema outside the search path with service tables that this role can write. NULL if there is

@@ -1,7 +1,7 @@
 //! Compares the migrations that a database has with those of this build.
 //!
-//! The comparison is by name, never by date. `migrations/README.md` explains the baseline, and how
-//! a migration declares itself compatible.
+//! The comparison is by name, never by date. `migrations/README.md` explains how a migration
+//! declares itself compatible.
 
 use diesel::backend::Backend;
 use diesel::dsl::sql;
@@ -17,61 +17,8 @@ use super::Db;
 pub(super) const POSTGRES: EmbeddedMigrations = embed_migrations!("migrations/postgres");
 pub(super) const SQLITE: EmbeddedMigrations = embed_migrations!("migrations/sqlite");
 
-/// The last migration of version 0.3.0, and of the baseline.
-const END_OF_BASELINE: &str = "20270108000101";
-
-/// The migrations of versions 0.1 and 0.2, for either database. The baseline has replaced them, but
-/// a database of version 0.3.0 lists them until the migration `booked_by_hand` is applied.
-pub(super) const REPLACED: [&str; 48] = [
-    "20261130000001",
-    "20261130000002",
-    "20261130000003",
-    "20261130000004",
-    "20261130000005",
-    "20261217000001",
-    "20261217000002",
-    "20261217000004",
-    "20261217000005",
-    "20261217000006",
-    "20261217000010",
-    "20261217000020",
-    "20261217000030",
-    "20261217000040",
-    "20261217000050",
-    "20261217000060",
-    "20261218000010",
-    "20261224000001",
-    "20261224000020",
-    "20261224000021",
-    "20261224000060",
-    "20261224000061",
-    "20261224000062",
-    "20261224000063",
-    "20261225000020",
-    "20261225000030",
-    "20261225000031",
-    "20261225000050",
-    "20261225000060",
-    "20261226000010",
-    "20261226000020",
-    "20261226000030",
-    "20261226000040",
-    "20261226000050",
-    "20261226000060",
-    "20261229000010",
-    "20261230000010",
-    "20270101000001",
-    "20270101000002",
-    "20270101000101",
-    "20270101000102",
-    "20270101000201",
-    "20270102007401",
-    "20270102007501",
-    "20270102007601",
-    "20270102007701",
-    "20270102007702",
-    "20270102007703",
-];
+/// The last migration of version 0.4.0, which is the oldest version that this build upgrades.
+const LAST_OF_OLDEST_SUPPORTED: &str = "20270110000004";
 
 /// The end of a version such as `20270201000001compatible`, by which a migration declares that
 /// older builds can run on its result.
@@ -82,11 +29,11 @@ const APPLIED_VERSIONS: &str = "SELECT version FROM __diesel_schema_migrations";
 /// Why this build must not run on a database. No migration of this build can change that.
 #[derive(Debug, thiserror::Error)]
 pub enum VersionMismatch {
-    /// The database lacks migrations of version 0.3.0, which this build no longer has.
+    /// The database lacks migrations of version 0.4.0, and only that version converts its rows.
     #[error(
-        "the database or backup is from a version before 0.3.0; nothing was changed: first run \
-         'order-service migrate' on it with version 0.3.0 (for a backup, 'restore' or 'restored' of \
-         version 0.3.0), then use this version"
+        "the database or backup is from a version before 0.4.0; nothing was changed: first run \
+         'order-service migrate' on it with version 0.4.0 (for a backup, 'restore' or 'restored' of \
+         version 0.4.0), then use this version"
     )]
     TooOld,
     /// The database has these migrations of a newer version.
@@ -110,7 +57,7 @@ pub struct KnownMigration {
     pub is_compatible: bool,
 }
 
-/// A migration that the database has, and that is neither this build's nor that of version 0.3.0.
+/// A migration that the database has, and this build does not.
 #[derive(Debug)]
 pub struct UnknownMigration {
     /// Its version, as the database lists it.
@@ -128,7 +75,7 @@ pub struct MigrationStatus {
     pub unknown: Vec<UnknownMigration>,
     /// Whether the database has no migration of any version.
     pub is_empty: bool,
-    /// Whether the database is from a version before 0.3.0.
+    /// Whether the database has some migrations, but not all those of version 0.4.0.
     pub is_too_old: bool,
 }
 
@@ -172,11 +119,17 @@ impl MigrationStatus {
 
         let mut known = Vec::new();
         let mut known_versions = Vec::new();
+        let mut lacks_required = false;
         for migration in &migrations {
             let version = migration.name().version().to_string();
+            let is_applied = applied.contains(&version);
+            if !is_applied && version.as_str() <= LAST_OF_OLDEST_SUPPORTED {
+                lacks_required = true;
+            }
+
             known.push(KnownMigration {
                 name: migration.name().to_string(),
-                is_applied: applied.contains(&version),
+                is_applied,
                 is_compatible: version.ends_with(COMPATIBLE),
             });
             known_versions.push(version);
@@ -184,11 +137,8 @@ impl MigrationStatus {
         known.sort_by(|one, other| one.name.cmp(&other.name));
 
         let mut unknown = Vec::new();
-        let mut predates_baseline = false;
         for version in applied {
-            if REPLACED.contains(&version.as_str()) {
-                predates_baseline = true;
-            } else if !known_versions.contains(version) {
+            if !known_versions.contains(version) {
                 unknown.push(UnknownMigration {
                     version: version.clone(),
                     is_compatible: version.ends_with(COMPATIBLE),
@@ -197,14 +147,11 @@ impl MigrationStatus {
         }
         unknown.sort_by(|one, other| one.version.cmp(&other.version));
 
-        // Version 0.3.0 applied its migrations in one transaction, so the last proves all others.
-        let has_whole_baseline = applied.iter().any(|version| version == END_OF_BASELINE);
-
         MigrationStatus {
             known,
             unknown,
             is_empty: applied.is_empty(),
-            is_too_old: predates_baseline && !has_whole_baseline,
+            is_too_old: lacks_required && !applied.is_empty(),
         }
     }
 
@@ -221,6 +168,11 @@ impl MigrationStatus {
 
     /// Checks that this build may run on the database, once the pending migrations are applied.
     pub fn require_supported(&self) -> Result<(), VersionMismatch> {
+        // This comes first, because a database that is too old lists unknown migrations as well.
+        if self.is_too_old {
+            return Err(VersionMismatch::TooOld);
+        }
+
         let incompatible: Vec<String> = self
             .unknown
             .iter()
@@ -229,10 +181,6 @@ impl MigrationStatus {
             .collect();
         if !incompatible.is_empty() {
             return Err(VersionMismatch::TooNew(incompatible));
-        }
-
-        if self.is_too_old {
-            return Err(VersionMismatch::TooOld);
         }
 
         Ok(())

@@ -32,7 +32,8 @@ pub use connection::{Db, LOCK_WAIT};
 pub use cursor::Cursor;
 pub use error::{DbError, ERROR_LOG, OpenError};
 pub use migrate::{
-    MigrateError, migrate, migrate_unless_served, migration_status, require_migrated, revert,
+    ConvertRows, MigrateError, migrate, migrate_unless_served, migration_status, require_migrated,
+    revert,
 };
 pub use migration_status::{KnownMigration, MigrationStatus, UnknownMigration, VersionMismatch};
 pub use model::time::{Timestamp, from_rfc3339, rfc3339};

@@ -16,7 +16,6 @@ pub struct BooksSummary {
     checking: Checking,
     counts: VerdictCounts,
     debts: Vec<Debts>,
-    needs_reindex: bool,
 }
 
 impl askama::filters::HtmlSafe for BooksSummary {}
@@ -28,7 +27,6 @@ impl BooksSummary {
             checking: verdicts::checking(db, tenant_id)?,
             counts: verdicts::counts(db, tenant_id)?,
             debts: debts::totals(db, tenant_id)?,
-            needs_reindex: debts::needs_backfill(db, tenant_id)?,
         })
     }
 

@@ -17,7 +17,7 @@ use crate::db::{self, Cursor, Db, DbError};
 use crate::id::TenantId;
 use crate::order::verdicts::Window;
 use crate::problem::{Code, Problem};
-use crate::store::order::debts::{self, Debtor};
+use crate::store::order::debts::Debtor;
 use crate::store::order::{Fulfilment, PaymentStatus, Status};
 use crate::store::order_check::Verdict;
 
@@ -36,8 +36,6 @@ struct Page {
     layout: Layout,
     orders: Vec<(Entry, badge::Badges)>,
     selects: [Select; 5],
-    /// Whether the filter by payment leaves out older orders.
-    needs_reindex: bool,
     channel: String,
     from: String,
     to: String,
@@ -118,15 +116,9 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     let read = move |db: &mut Db, tenant_id: &TenantId| {
         let page = criteria.page(db, tenant_id, LIMIT)?;
         let orders = queries::listed(db, tenant_id, &page.ids)?;
-        let is_about_money = criteria.filter.payment.is_some() || criteria.filter.debtor.is_some();
-        let needs_reindex = is_about_money && debts::needs_backfill(db, tenant_id)?;
-        Ok((
-            queries::with_badges(db, tenant_id, orders)?,
-            page.next,
-            needs_reindex,
-        ))
+        Ok((queries::with_badges(db, tenant_id, orders)?, page.next))
     };
-    let (layout, (orders, next, needs_reindex)) = context.read_with_layout(read).await?;
+    let (layout, (orders, next)) = context.read_with_layout(read).await?;
     if let [(only, _)] = orders.as_slice()
         && !layout.q.is_empty()
         && next.is_none()
@@ -138,7 +130,6 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     Ok(html(&Page {
         orders,
         selects: selects(&context),
-        needs_reindex,
         channel: field("channel"),
         from: day("from"),
         to: day("to"),

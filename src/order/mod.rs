@@ -7,6 +7,7 @@
 //! [`bookkeeping`] asks the ERP to book what is missing, and [`verdicts`] reads the results.
 
 pub mod advice;
+pub mod backfill;
 pub mod bookkeeping;
 pub mod decision;
 pub mod differences;

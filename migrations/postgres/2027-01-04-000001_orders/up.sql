@@ -34,7 +34,7 @@ CREATE TABLE orders (
     fulfilment        TEXT NOT NULL DEFAULT 'open',
     -- Whether its goods wait for its payment.
     held              BOOLEAN NOT NULL DEFAULT FALSE,
-    -- shop, operator or erp. NULL also for a cancellation by version 0.1.
+    -- shop, operator or erp. NULL also if it is unknown who cancelled.
     cancelled_by      TEXT,
     -- Its version when it was last reopened.
     reopened_version  BIGINT,
@@ -48,8 +48,7 @@ CREATE TABLE orders (
     accepted_unpaid   TEXT,
     -- The ids of the lines that edits have reduced after the payment, as JSON.
     lowered_lines     TEXT,
-    -- How far it is paid. NULL for an order from before version 0.3, until it changes or `reindex`
-    -- has run.
+    -- How far it is paid.
     payment_status    TEXT,
     -- In minor units: 500 if the customer is owed 5.00, and -500 if the customer owes 5.00.
     debt              BIGINT NOT NULL DEFAULT 0,
@@ -115,8 +114,8 @@ CREATE TABLE refunds (
     external_refund_id TEXT COLLATE "C",
     document           TEXT NOT NULL,
     created_at         TIMESTAMP NOT NULL,
-    -- How much of the refund is a credit, a repayment or waived, as JSON. A refund from before
-    -- version 0.3 has no split until its order changes.
+    -- How much of the refund is a credit, a repayment or waived, as JSON. A row without a split
+    -- gets one when its order changes.
     split              TEXT,
     PRIMARY KEY (tenant_id, refund_id),
     UNIQUE (tenant_id, order_id, external_refund_id),

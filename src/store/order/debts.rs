@@ -48,7 +48,7 @@ pub fn minor_units(amount: Decimal, minor_digits: u32) -> i64 {
     })
 }
 
-/// Fills in the columns of a locked order that an earlier version has stored.
+/// Fills in the columns of a locked order, if it is stored without a payment status.
 pub fn backfill(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -62,13 +62,11 @@ pub fn backfill(
     Ok(())
 }
 
-/// Whether sums and filters leave out orders, because those await their [`backfill`].
+/// Whether any order awaits its [`backfill`]. This may read all of the tenant's orders.
 pub fn needs_backfill(db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbError> {
     let found: Option<OrderId> = on_db!(db, conn => orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::payment_status.is_null())
-        // The sort order keeps PostgreSQL on `orders_to_reindex`, whatever its statistics say.
-        .order(orders::payment_status)
         .select(orders::order_id)
         .first(conn)
         .optional())?;

@@ -6,6 +6,7 @@ use diesel::dsl::sql;
 use diesel::sql_types::BigInt;
 use serde_json::{Value, json};
 
+use crate::db::migrations::complete_orders;
 use crate::workers::retention::clock_plus;
 use crate::workers::retention::plans::{PLAN_OF, plan, statements_of};
 use support::database::{Database, Dialect};
@@ -121,14 +122,12 @@ on_both_databases! {
             assert_eq!(found(&shop, part).await, [""; 0], "{part}");
         }
 
-        // As after an upgrade from 0.1.
+        // One order without a payment status makes the migration restore the terms of all orders.
         let indexed = names(&world);
         world.database().execute("DELETE FROM order_names");
-        for _ in 0..2 {
-            let output = support::process::run(world.database().url(), &["reindex"], &[]);
-            assert_eq!(String::from_utf8_lossy(&output.stdout), "acme\t2 orders indexed\n", "{output:?}");
-            assert_eq!(names(&world), indexed);
-        }
+        world.database().execute(&format!("UPDATE orders SET payment_status = NULL WHERE order_id <> '{order_id}'"));
+        complete_orders(world.database());
+        assert_eq!(names(&world), indexed);
 
         let corrected = json!({"trackingNumber": "JD03"});
         support::http::send(shop.command(reqwest::Method::PUT, &format!("/v1/shipments/{parcel}"), "t", &corrected)).await.expect(200);

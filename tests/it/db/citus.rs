@@ -6,7 +6,8 @@ use std::time::Duration;
 use diesel::RunQueryDsl;
 use diesel::dsl::sql;
 use diesel::sql_types::Text;
-use order_service::db::{Db, migrate};
+use order_service::app::migrate;
+use order_service::db::Db;
 use order_service::workers::relay::due;
 use serde_json::{Value, json};
 

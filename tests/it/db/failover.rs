@@ -10,7 +10,8 @@ use diesel::connection::SimpleConnection;
 use diesel::dsl::sql;
 use diesel::sql_types::Text;
 use futures_util::future::{join_all, poll_immediate};
-use order_service::db::{Db, DbError, Pool, Pools, migrate};
+use order_service::app::migrate;
+use order_service::db::{Db, DbError, Pool, Pools};
 use order_service::on_db;
 
 use super::migrations::make_a_migration_pending;

@@ -1,12 +1,13 @@
 //! Which databases this version runs on, and when it migrates them.
 
-use order_service::db::{Db, migrate};
+use order_service::app::migrate;
+use order_service::db::Db;
 use tempfile::TempDir;
 
 use super::upgrade::{DIALECTS, Saved};
 use support::database::{Database, Dialect};
 use support::erp::FakeErp;
-use support::orders::Tally;
+use support::orders::{Tally, smallest};
 use support::process::{self, Process};
 use support::relay::{ManualRelay, create, shop_with};
 use support::settings::config;
@@ -14,19 +15,15 @@ use support::transaction::OpenTransaction;
 use support::wait::until;
 use support::world::{World, on_both_databases, on_postgres};
 
-/// The version of the baseline's last migration.
-pub const END_OF_BASELINE: &str = "20270108000101";
-
 const MIGRATE_OFF: (&str, &str) = ("ORDERS_MIGRATE", "off");
 
 /// One of each kind of command that works with the database, and exits with 1 if it fails.
-const GUARDED_COMMANDS: [&str; 17] = [
+const GUARDED_COMMANDS: [&str; 16] = [
     "serve",
     "relay",
     "migrate",
     "migrate delete-all-data --yes",
     "restored",
-    "reindex",
     "retention run",
     "retention run --dry-run",
     "erase --tenant acme --order ord_1 --reason asked",
@@ -40,15 +37,28 @@ const GUARDED_COMMANDS: [&str; 17] = [
     "notify list",
 ];
 
-/// Undoes the migration of the stock tables, and returns its version. Applying it again needs a
-/// lock on `orders`.
+/// Undoes the migration `complete_orders`, and returns its version. Applying it again needs a lock
+/// on `orders`.
 pub fn make_a_migration_pending(database: &Database) -> &'static str {
-    let version = "20270108000001";
-    database.execute(&format!(
-        "DROP TABLE stock_syncs; DROP TABLE reservation_lines; DROP TABLE reservations; DROP TABLE stock; \
-         DELETE FROM __diesel_schema_migrations WHERE version = '{version}'"
+    let version = "20270111000001";
+    database.execute(include_str!(
+        "../../../migrations/postgres/2027-01-11-000001_complete_orders/down.sql"
     ));
+    forget_migration(database, version);
     version
+}
+
+fn forget_migration(database: &Database, version: &str) {
+    database.execute(&format!(
+        "DELETE FROM __diesel_schema_migrations WHERE version = '{version}'"
+    ));
+}
+
+/// Runs the migration `complete_orders` once more.
+pub fn complete_orders(database: &Database) {
+    let pending = make_a_migration_pending(database);
+    let applied = migrate(&config(database.url(), &[]).database).expect("the migration applies");
+    assert_eq!(applied, [pending]);
 }
 
 /// Lists a migration as applied, as a newer version would.
@@ -58,10 +68,12 @@ fn record_migration(database: &Database, version: &str) {
     ));
 }
 
-/// A database that lists only the migrations that version 0.2.0 had.
+/// A database that lacks the later migrations of version 0.4.0, and lists one that is older than
+/// any of this build.
 fn too_old(dialect: Dialect) -> Database {
-    let database = Saved::UnsplitRefunds.load(dialect);
-    database.execute("DELETE FROM __diesel_schema_migrations WHERE version > '20270102007703'");
+    let database = Database::migrated(dialect);
+    database.execute("DELETE FROM __diesel_schema_migrations WHERE version > '20270108000101'");
+    record_migration(&database, "20261130000001");
     database
 }
 
@@ -121,47 +133,6 @@ fn back_up(database: &Database, home: &TempDir) -> String {
 }
 
 #[test]
-fn a_database_of_version_0_3_0_has_the_baseline_already() {
-    for dialect in DIALECTS {
-        let database = Saved::CurrentRows.load(dialect);
-        let before = database.everything();
-
-        let applied = migrate(&config(database.url(), &[]).database).expect("it is accepted");
-        assert!(
-            applied
-                .iter()
-                .all(|version| version.as_str() > END_OF_BASELINE),
-            "{applied:?}"
-        );
-        // Only a migration after the baseline may change the data.
-        if applied.is_empty() {
-            assert_eq!(database.everything(), before, "{dialect:?}");
-        }
-
-        let status = run(&database, "migrate status", &[], 0);
-        assert!(!status.contains("unknown"), "{status}");
-    }
-}
-
-/// Version 0.3.0 ignores the migrations that it does not know, and would start. It is stopped by its
-/// own first migration: that has to be pending, and has to fail, which its first statement does if
-/// the table `tenants` exists. With `ORDERS_MIGRATE=off`, a pending migration is enough.
-#[test]
-fn version_0_3_0_finds_its_first_migration_pending_and_cannot_apply_it() {
-    const FIRST_MIGRATION: &str = "__diesel_schema_migrations WHERE version = '20261130000001'";
-
-    for dialect in DIALECTS {
-        assert_eq!(Saved::CurrentRows.load(dialect).count(FIRST_MIGRATION), 1);
-
-        let upgraded = Saved::ALL.map(|saved| saved.upgraded(dialect).0);
-        for database in upgraded.iter().chain([&Database::migrated(dialect)]) {
-            assert_eq!(database.count(FIRST_MIGRATION), 0, "{dialect:?}");
-            assert!(database.everything().contains_key("tenants"));
-        }
-    }
-}
-
-#[test]
 fn all_data_of_an_upgraded_database_can_be_deleted() {
     for dialect in DIALECTS {
         let (database, _) = Saved::CurrentRows.upgraded(dialect);
@@ -175,12 +146,28 @@ fn all_data_of_an_upgraded_database_can_be_deleted() {
 }
 
 #[test]
-fn a_database_from_before_version_0_3_0_is_refused_untouched() {
+fn a_database_from_before_version_0_4_0_is_refused_untouched() {
     for dialect in DIALECTS {
         let database = too_old(dialect);
-        let advice = "run 'order-service migrate' on it with version 0.3.0";
+        let advice = "run 'order-service migrate' on it with version 0.4.0";
         assert_every_command_fails(&database, advice);
         assert!(run(&database, "migrate status", &[], 1).contains(advice));
+    }
+}
+
+#[test]
+fn a_database_that_lacks_a_single_migration_of_version_0_4_0_is_refused_untouched() {
+    for dialect in DIALECTS {
+        for version in ["20270109000001", "20270110000004"] {
+            let database = Database::migrated(dialect);
+            forget_migration(&database, version);
+            let before = database.everything();
+
+            let printed = run(&database, "migrate", &[], 1);
+
+            assert!(printed.contains("with version 0.4.0"), "{printed}");
+            assert_eq!(database.everything(), before);
+        }
     }
 }
 
@@ -204,7 +191,7 @@ fn a_database_of_a_newer_version_is_refused_untouched() {
 #[test]
 fn an_unknown_migration_is_refused_whatever_its_date() {
     for dialect in DIALECTS {
-        let database = Saved::CurrentRows.load(dialect);
+        let database = Database::migrated(dialect);
         record_migration(&database, "20261217000003");
         record_migration(&database, "20990101000000compatible");
         let printed = run(&database, "migrate", &[], 1);
@@ -253,7 +240,7 @@ fn a_backup_that_is_too_old_or_too_new_can_be_made_but_not_restored() {
     for (source, message) in [
         (
             too_old(Dialect::Sqlite),
-            "'restore' or 'restored' of version 0.3.0",
+            "'restore' or 'restored' of version 0.4.0",
         ),
         (too_new(Dialect::Sqlite), "a newer version"),
     ] {
@@ -283,7 +270,7 @@ fn a_database_of_a_newer_version_can_be_replaced_with_a_backup() {
 }
 
 #[test]
-fn a_backup_of_version_0_3_0_is_restored_and_served() {
+fn a_backup_of_version_0_4_0_is_restored_and_served() {
     for dialect in DIALECTS {
         // On PostgreSQL, loading the saved dump is the restore.
         let saved = Saved::CurrentRows.load(dialect);
@@ -306,13 +293,12 @@ fn a_backup_of_version_0_3_0_is_restored_and_served() {
         assert_eq!(database.count("orders"), orders);
 
         assert!(run(&database, "migrate status", &[], 0).contains(", 0 pending"));
-        run(&database, "reindex", &[MIGRATE_OFF], 0);
         drop(Process::serve(database.url(), &[MIGRATE_OFF]));
     }
 }
 
 #[test]
-fn a_half_restored_dump_of_version_0_3_0_is_refused_untouched() {
+fn a_half_restored_dump_of_version_0_4_0_is_refused_untouched() {
     let dump = include_str!("upgrade/current_rows/postgres.sql");
     let (tables_and_rows, _constraints) = dump
         .split_once("\nALTER TABLE ONLY ")
@@ -360,16 +346,13 @@ fn postgres_is_not_migrated_while_an_old_version_is_connected() {
     let before = database.everything();
 
     let old = Database::guest(database.url());
-    // The sessions of version 0.3.0, and those of the versions before it.
-    for name in ["order-service/0.3.0", "order-service"] {
-        old.execute(&format!("SET application_name = '{name}'"));
-        for command in ["migrate", "serve"] {
-            let printed = run(&database, command, &[], 1);
-            assert!(
-                printed.contains("an older version is still connected"),
-                "{printed}"
-            );
-        }
+    old.execute("SET application_name = 'order-service/0.4.0'");
+    for command in ["migrate", "serve"] {
+        let printed = run(&database, command, &[], 1);
+        assert!(
+            printed.contains("an older version is still connected"),
+            "{printed}"
+        );
     }
     assert_eq!(database.everything(), before);
 
@@ -381,6 +364,18 @@ fn postgres_is_not_migrated_while_an_old_version_is_connected() {
 }
 
 on_both_databases! {
+    /// Otherwise the migration would count as applied, and no later start would complete the order.
+    async fn a_migration_is_undone_if_an_order_cannot_be_completed(world: World) {
+        world.shop().post("/v1/orders", "k", &smallest()).await.expect(201);
+        let database = world.database();
+        database.execute("UPDATE orders SET payment_status = NULL, document = 'unreadable'");
+        let pending = make_a_migration_pending(database);
+
+        migrate(&config(database.url(), &[]).database).expect_err("the order cannot be read");
+
+        assert_eq!(database.count(&format!("__diesel_schema_migrations WHERE version = '{pending}'")), 0);
+    }
+
     /// The first server that is upgraded changes the schema under all others, and the way back is a
     /// start on that schema. A compatible migration only adds: the statements that are prepared
     /// already, and new ones, have to ignore what it has added.

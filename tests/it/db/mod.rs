@@ -4,7 +4,7 @@ mod backup;
 mod backup_script;
 mod citus;
 mod failover;
-mod migrations;
+pub mod migrations;
 mod pooler;
 mod schema;
 mod statistics;

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use super::migrations::END_OF_BASELINE;
 use super::upgrade::{DIALECTS, Saved};
 use support::database::{Database, Dialect};
 
@@ -51,40 +50,6 @@ fn assert_same_schema(one: &Database, other: &Database, what: &str) {
     let (one, other) = (schema_of(one), schema_of(other));
     let differences: Vec<&String> = one.symmetric_difference(&other).collect();
     assert!(differences.is_empty(), "{what}: {differences:#?}");
-}
-
-/// A database with the baseline, and with no later migration.
-fn with_baseline(dialect: Dialect) -> Database {
-    let directory = match dialect {
-        Dialect::Sqlite => "migrations/sqlite",
-        Dialect::Postgres => "migrations/postgres",
-    };
-    let names: BTreeSet<String> = fs::read_dir(directory)
-        .expect("the tests run in the repository root")
-        .flatten()
-        .map(|entry| entry.file_name().to_string_lossy().into_owned())
-        .collect();
-
-    let database = Database::empty(dialect);
-    for name in names {
-        let version = name.split('_').next().unwrap_or_default().replace('-', "");
-        if version.as_str() <= END_OF_BASELINE {
-            let up = fs::read_to_string(format!("{directory}/{name}/up.sql"));
-            database.execute(&up.expect("each migration has an up.sql"));
-        }
-    }
-    database
-}
-
-#[test]
-fn the_baseline_creates_the_schema_of_version_0_3_0() {
-    for dialect in DIALECTS {
-        assert_same_schema(
-            &with_baseline(dialect),
-            &Saved::CurrentRows.load(dialect),
-            "never edit the baseline's statements; add a migration",
-        );
-    }
 }
 
 #[test]

@@ -2,7 +2,8 @@
 //! PostgreSQL. Like the service, these tests never run `ANALYZE`.
 
 use order_service::api::search::{self, Filter};
-use order_service::db::{Db, migrate};
+use order_service::app::migrate;
+use order_service::db::Db;
 use order_service::id::OrderId;
 use order_service::issues;
 use order_service::store::shipment;

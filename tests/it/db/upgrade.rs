@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use order_service::db::migrate;
+use order_service::app::migrate;
 use reqwest::Method;
 use serde_json::{Value, json};
 

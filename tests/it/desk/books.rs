@@ -1,6 +1,5 @@
 //! Verdicts and debts, as the desk, the API and the metrics report them.
 
-use order_service::api::search;
 use order_service::commands::amend_order::AmendOrder;
 use order_service::order::verdicts::{self, VerdictCounts};
 use order_service::workers::collector;
@@ -8,6 +7,7 @@ use serde_json::json;
 
 use super::balance::assert_shows;
 use super::repairs::{Operator, values};
+use crate::db::migrations::complete_orders;
 use crate::workers::retention::connect;
 use support::checks::{check, exported};
 use support::relay::submit;
@@ -159,14 +159,10 @@ on_both_databases! {
         assert_lists(&world, "paymentStatus=payment_due", &[&raised]).await;
         assert_lists(&world, "paymentStatus=unpaid&fulfilment=shipped", &[&shipped]).await;
 
-        // As the migration leaves the orders of an earlier version.
+        // The migration completes orders that are stored without a payment status.
         world.database().execute("UPDATE orders SET payment_status = NULL, debt = 0");
-        for path in ["/desk", "/desk/orders?payment=paid"] {
-            assert_shows(&operator.page(path).await, &["are left out"]);
-        }
-        search::reindex(&mut connect(world.database()), TENANT).expect("the database works");
-        let page = operator.page("/desk").await;
-        assert_shows(&page, &sums);
-        assert!(!page.contains("are left out"));
+        complete_orders(world.database());
+        assert_shows(&operator.page("/desk").await, &sums);
+        assert_lists(&world, "paymentStatus=refund_due", &[&reduced]).await;
     }
 }

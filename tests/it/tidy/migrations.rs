@@ -24,7 +24,7 @@ const FORBIDDEN: [&str; 9] = [
     "CONCURRENTLY",
 ];
 
-/// The migrations that create the schema of version 0.3.0. They never meet a table that Citus has
+/// The migrations that create the first tables. They never meet a table that Citus has
 /// distributed, because the first start distributes the tables after them.
 const BASELINE: [&str; 8] = [
     "2027-01-03-000001_idempotency",
@@ -113,7 +113,7 @@ fn the_migrations_keep_the_rules_for_the_schema() {
     }
 }
 
-/// A database of version 0.3.0 may already list an earlier version, and would skip its migration.
+/// Migrations are applied in the order of their names, and later ones need the baseline's tables.
 #[test]
 fn later_migrations_sort_after_the_baseline() {
     let later_name = Regex::new(r"^\d{4}-\d{2}-\d{2}-\d{6}(-compatible)?_[a-z0-9_]+$")

@@ -18,7 +18,7 @@ use std::time::Duration;
 use diesel::connection::SimpleConnection;
 use diesel::sql_types::{Array, Integer};
 use diesel::{Connection, PgConnection, QueryResult, RunQueryDsl};
-use order_service::db::migrate;
+use order_service::app::migrate;
 
 use super::database::Database;
 use super::ports::free_port;

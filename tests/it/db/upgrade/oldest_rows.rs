@@ -69,3 +69,16 @@ async fn each_waiting_message_is_delivered_once() {
         assert_eq!(database.count("operations WHERE status = 'processing'"), 0);
     }
 }
+
+#[test]
+fn every_order_gets_its_payment_status() {
+    const INCOMPLETE: &str = "orders WHERE payment_status IS NULL";
+
+    for dialect in DIALECTS {
+        assert_ne!(Saved::OldestRows.load(dialect).count(INCOMPLETE), 0);
+
+        let (database, _) = Saved::OldestRows.upgraded(dialect);
+
+        assert_eq!(database.count(INCOMPLETE), 0, "{dialect:?}");
+    }
+}
