@@ -9,7 +9,7 @@ CREATE TABLE api_keys (
     scopes       TEXT NOT NULL,
     created_at   TIMESTAMP NOT NULL DEFAULT (CURRENT_TIMESTAMP AT TIME ZONE 'UTC'),
     revoked_at   TIMESTAMP,
-    last_used_on TIMESTAMP,
+    last_used_at TIMESTAMP,
     is_revoked   BOOLEAN NOT NULL DEFAULT false,
     PRIMARY KEY (key_hash),
     FOREIGN KEY (tenant_id, client_id) REFERENCES clients(tenant_id, client_id)
@@ -29,6 +29,21 @@ CREATE TABLE attempts (
     PRIMARY KEY (tenant_id, message_id, number),
     FOREIGN KEY (tenant_id, message_id) REFERENCES outbox(tenant_id, message_id) ON DELETE CASCADE
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
+
+CREATE TABLE audit_log (
+    tenant_id           TEXT COLLATE "C" NOT NULL,
+    operation_id        TEXT COLLATE "C" NOT NULL,
+    target_operation_id TEXT COLLATE "C" NOT NULL,
+    client_id           TEXT COLLATE "C" NOT NULL,
+    decision            TEXT NOT NULL,
+    erp_reference       TEXT,
+    reason              TEXT,
+    trace_id            TEXT NOT NULL,
+    created_at          TIMESTAMP NOT NULL,
+    PRIMARY KEY (tenant_id, operation_id)
+) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
+CREATE INDEX audit_log_by_target ON audit_log (tenant_id, target_operation_id);
+CREATE INDEX audit_log_by_time ON audit_log (tenant_id, created_at, operation_id);
 
 CREATE TABLE claims (
     tenant_id       TEXT COLLATE "C" NOT NULL,
@@ -50,29 +65,29 @@ CREATE TABLE clients (
 );
 
 CREATE TABLE connections (
-    tenant_id     TEXT COLLATE "C" NOT NULL,
-    destination   TEXT COLLATE "C" NOT NULL,
-    kind          TEXT NOT NULL,
-    url           TEXT,
-    secret_name   TEXT,
-    options       TEXT NOT NULL,
-    failures      INTEGER NOT NULL DEFAULT 0,
-    paused_until  TIMESTAMP,
-    pause_reason  TEXT,
-    created_at    TIMESTAMP NOT NULL,
-    updated_at    TIMESTAMP NOT NULL,
-    resting_since TIMESTAMP,
-    pause_outcome TEXT,
-    restored_at   TIMESTAMP,
-    next_poll_at  TIMESTAMP,
-    polled_until  TIMESTAMP,
-    poll_fault    TEXT,
-    stalled_at    TIMESTAMP,
-    mappings      TEXT NOT NULL DEFAULT '{}',
-    paused_at     TIMESTAMP,
-    last_error    TEXT,
-    last_error_at TIMESTAMP,
-    allow_private BOOLEAN NOT NULL DEFAULT false,
+    tenant_id          TEXT COLLATE "C" NOT NULL,
+    destination        TEXT COLLATE "C" NOT NULL,
+    kind               TEXT NOT NULL,
+    url                TEXT,
+    secret_name        TEXT,
+    options            TEXT NOT NULL,
+    failures           INTEGER NOT NULL DEFAULT 0,
+    paused_until       TIMESTAMP,
+    pause_reason       TEXT,
+    created_at         TIMESTAMP NOT NULL,
+    updated_at         TIMESTAMP NOT NULL,
+    circuit_open_since TIMESTAMP,
+    pause_outcome      TEXT,
+    restored_at        TIMESTAMP,
+    next_poll_at       TIMESTAMP,
+    polled_until       TIMESTAMP,
+    poll_error         TEXT,
+    stalled_at         TIMESTAMP,
+    mappings           TEXT NOT NULL DEFAULT '{}',
+    paused_at          TIMESTAMP,
+    last_error         TEXT,
+    last_error_at      TIMESTAMP,
+    allow_private      BOOLEAN NOT NULL DEFAULT false,
     PRIMARY KEY (tenant_id, destination),
     FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
 );
@@ -105,21 +120,6 @@ CREATE INDEX inbox_events_pending ON inbox_events (tenant_id, channel, received_
     WHERE due_at IS NOT NULL;
 CREATE INDEX inbox_events_to_forget ON inbox_events (tenant_id, forget_at)
     WHERE forget_at IS NOT NULL;
-
-CREATE TABLE interventions (
-    tenant_id           TEXT COLLATE "C" NOT NULL,
-    operation_id        TEXT COLLATE "C" NOT NULL,
-    target_operation_id TEXT COLLATE "C" NOT NULL,
-    client_id           TEXT COLLATE "C" NOT NULL,
-    decision            TEXT NOT NULL,
-    erp_reference       TEXT,
-    reason              TEXT,
-    trace_id            TEXT NOT NULL,
-    created_at          TIMESTAMP NOT NULL,
-    PRIMARY KEY (tenant_id, operation_id)
-) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
-CREATE INDEX interventions_by_target ON interventions (tenant_id, target_operation_id);
-CREATE INDEX interventions_by_time ON interventions (tenant_id, created_at, operation_id);
 
 CREATE TABLE issues (
     tenant_id         TEXT COLLATE "C" NOT NULL,
@@ -159,34 +159,34 @@ CREATE TABLE messages (
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
 
 CREATE TABLE operations (
-    tenant_id          TEXT COLLATE "C" NOT NULL,
-    operation_id       TEXT COLLATE "C" NOT NULL,
-    client_id          TEXT COLLATE "C" NOT NULL,
-    command            TEXT COLLATE "C" NOT NULL,
-    idempotency_key    TEXT COLLATE "C" NOT NULL,
-    status             TEXT NOT NULL,
-    error              TEXT,
-    order_id           TEXT COLLATE "C",
-    resource           TEXT,
-    reply_status       INTEGER NOT NULL,
-    reply_content_type TEXT NOT NULL,
-    reply_location     TEXT,
-    reply_body         TEXT,
-    member_digests     TEXT,
-    trace_id           TEXT NOT NULL,
-    created_at         TIMESTAMP NOT NULL,
-    updated_at         TIMESTAMP NOT NULL,
-    completed_at       TIMESTAMP,
-    replay_until       TIMESTAMP,
-    remember_until     TIMESTAMP,
+    tenant_id             TEXT COLLATE "C" NOT NULL,
+    operation_id          TEXT COLLATE "C" NOT NULL,
+    client_id             TEXT COLLATE "C" NOT NULL,
+    command               TEXT COLLATE "C" NOT NULL,
+    idempotency_key       TEXT COLLATE "C" NOT NULL,
+    status                TEXT NOT NULL,
+    error                 TEXT,
+    order_id              TEXT COLLATE "C",
+    resource              TEXT,
+    response_status       INTEGER NOT NULL,
+    response_content_type TEXT NOT NULL,
+    response_location     TEXT,
+    response_body         TEXT,
+    field_digests         TEXT,
+    trace_id              TEXT NOT NULL,
+    created_at            TIMESTAMP NOT NULL,
+    updated_at            TIMESTAMP NOT NULL,
+    completed_at          TIMESTAMP,
+    replay_until          TIMESTAMP,
+    retain_until          TIMESTAMP,
     PRIMARY KEY (tenant_id, operation_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
 CREATE INDEX operations_by_order ON operations (tenant_id, order_id, created_at)
     WHERE order_id IS NOT NULL;
-CREATE INDEX operations_by_remember_until ON operations (tenant_id, remember_until)
-    WHERE remember_until IS NOT NULL;
 CREATE INDEX operations_by_replay_until ON operations (tenant_id, replay_until)
-    WHERE reply_body IS NOT NULL AND replay_until IS NOT NULL;
+    WHERE response_body IS NOT NULL AND replay_until IS NOT NULL;
+CREATE INDEX operations_by_retain_until ON operations (tenant_id, retain_until)
+    WHERE retain_until IS NOT NULL;
 CREATE INDEX operations_by_time ON operations (tenant_id, created_at, operation_id)
     WHERE created_at IS NOT NULL;
 CREATE INDEX operations_unresolved ON operations (tenant_id, updated_at, operation_id)
@@ -259,12 +259,12 @@ CREATE TABLE orders (
     was_paid_in_full  BOOLEAN NOT NULL DEFAULT false,
     returned          TEXT,
     accepted_unpaid   TEXT,
-    lowered_lines     TEXT,
+    reduced_lines     TEXT,
     payment_status    TEXT,
     debt              BIGINT NOT NULL DEFAULT 0,
     booked_by_hand    TEXT,
     reversals         TEXT,
-    last_state_number BIGINT NOT NULL DEFAULT 0,
+    last_sequence     BIGINT NOT NULL DEFAULT 0,
     PRIMARY KEY (tenant_id, order_id),
     UNIQUE (tenant_id, channel, external_order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
@@ -274,7 +274,7 @@ CREATE INDEX orders_by_customer ON orders (tenant_id, customer_id, created_at)
 CREATE INDEX orders_by_time ON orders (tenant_id, created_at, order_id);
 CREATE INDEX orders_changed ON orders (tenant_id, updated_at)
     WHERE version > 1;
-CREATE INDEX orders_refused ON orders (tenant_id, updated_at, operation_id)
+CREATE INDEX orders_rejected ON orders (tenant_id, updated_at, operation_id)
     WHERE status = 'rejected' AND given_up_at IS NULL;
 CREATE INDEX orders_with_debt ON orders (tenant_id, payment_status, currency, debt)
     WHERE debt <> 0;
@@ -282,27 +282,27 @@ CREATE INDEX orders_with_rare_status ON orders (tenant_id, created_at, order_id)
     WHERE status <> 'accepted' AND status <> 'confirmed';
 
 CREATE TABLE outbox (
-    tenant_id       TEXT COLLATE "C" NOT NULL,
-    message_id      TEXT COLLATE "C" NOT NULL,
-    operation_id    TEXT COLLATE "C" NOT NULL,
-    kind            TEXT COLLATE "C" NOT NULL,
-    order_id        TEXT COLLATE "C" NOT NULL,
-    position        BIGINT NOT NULL,
-    state           TEXT NOT NULL,
-    payload         TEXT NOT NULL,
-    created_at      TIMESTAMP NOT NULL,
-    destination     TEXT COLLATE "C" NOT NULL DEFAULT 'erp',
-    next_attempt_at TIMESTAMP NOT NULL DEFAULT '1970-01-01 00:00:00',
-    attempts        INTEGER NOT NULL DEFAULT 0,
-    spent           INTEGER NOT NULL DEFAULT 0,
-    spent_since     TIMESTAMP,
-    lease_token     TEXT,
-    unknown_since   TIMESTAMP,
-    resend_asked    INTEGER NOT NULL DEFAULT 0,
-    last_outcome    TEXT,
-    trace_id        TEXT NOT NULL DEFAULT '',
-    elsewhere       INTEGER NOT NULL DEFAULT 0,
-    traceparent     TEXT NOT NULL DEFAULT '',
+    tenant_id           TEXT COLLATE "C" NOT NULL,
+    message_id          TEXT COLLATE "C" NOT NULL,
+    operation_id        TEXT COLLATE "C" NOT NULL,
+    kind                TEXT COLLATE "C" NOT NULL,
+    order_id            TEXT COLLATE "C" NOT NULL,
+    position            BIGINT NOT NULL,
+    state               TEXT NOT NULL,
+    payload             TEXT NOT NULL,
+    created_at          TIMESTAMP NOT NULL,
+    destination         TEXT COLLATE "C" NOT NULL DEFAULT 'erp',
+    next_attempt_at     TIMESTAMP NOT NULL DEFAULT '1970-01-01 00:00:00',
+    attempts            INTEGER NOT NULL DEFAULT 0,
+    counted_attempts    INTEGER NOT NULL DEFAULT 0,
+    failing_since       TIMESTAMP,
+    lease_token         TEXT,
+    unknown_since       TIMESTAMP,
+    resend_requested    INTEGER NOT NULL DEFAULT 0,
+    last_outcome        TEXT,
+    trace_id            TEXT NOT NULL DEFAULT '',
+    destination_changed INTEGER NOT NULL DEFAULT 0,
+    traceparent         TEXT NOT NULL DEFAULT '',
     PRIMARY KEY (tenant_id, message_id),
     UNIQUE (tenant_id, operation_id, kind)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
@@ -433,28 +433,28 @@ CREATE INDEX shop_orders_to_forget ON shop_orders (tenant_id, forget_at)
     WHERE forget_at IS NOT NULL;
 
 CREATE TABLE shops (
-    tenant_id            TEXT COLLATE "C" NOT NULL,
-    channel              TEXT COLLATE "C" NOT NULL,
-    path                 TEXT COLLATE "C" NOT NULL,
-    kind                 TEXT NOT NULL,
-    secret_name          TEXT NOT NULL,
-    api_key_name         TEXT,
-    url                  TEXT,
-    settings             TEXT NOT NULL,
-    key_hash             TEXT COLLATE "C" NOT NULL,
-    paused_at            TIMESTAMP,
-    next_look_at         TIMESTAMP NOT NULL,
-    seen_until           TIMESTAMP NOT NULL,
-    created_at           TIMESTAMP NOT NULL,
-    webhook_fault        TEXT,
-    webhook_fault_since  TIMESTAMP,
-    catch_up_fault       TEXT,
-    catch_up_fault_since TIMESTAMP,
-    page_size            INTEGER NOT NULL DEFAULT 100,
-    compared_until       TIMESTAMP,
-    webhook_disabled     BOOLEAN NOT NULL DEFAULT false,
-    reading_changed_at   TIMESTAMP,
-    allow_private        BOOLEAN NOT NULL DEFAULT false,
+    tenant_id           TEXT COLLATE "C" NOT NULL,
+    channel             TEXT COLLATE "C" NOT NULL,
+    path                TEXT COLLATE "C" NOT NULL,
+    kind                TEXT NOT NULL,
+    secret_name         TEXT NOT NULL,
+    api_key_name        TEXT,
+    url                 TEXT,
+    settings            TEXT NOT NULL,
+    key_hash            TEXT COLLATE "C" NOT NULL,
+    paused_at           TIMESTAMP,
+    next_poll_at        TIMESTAMP NOT NULL,
+    seen_until          TIMESTAMP NOT NULL,
+    created_at          TIMESTAMP NOT NULL,
+    webhook_error       TEXT,
+    webhook_error_since TIMESTAMP,
+    poll_error          TEXT,
+    poll_error_since    TIMESTAMP,
+    page_size           INTEGER NOT NULL DEFAULT 100,
+    compared_until      TIMESTAMP,
+    webhook_disabled    BOOLEAN NOT NULL DEFAULT false,
+    reading_changed_at  TIMESTAMP,
+    allow_private       BOOLEAN NOT NULL DEFAULT false,
     PRIMARY KEY (tenant_id, channel),
     FOREIGN KEY (key_hash) REFERENCES api_keys(key_hash),
     FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)

@@ -285,11 +285,11 @@ fn clean(config: &Config, dry_run: bool, force: bool) -> Result<(), CliError> {
                 tenant_id,
                 keys,
                 bodies,
-                deliveries,
+                webhook_events,
             } = due;
             writeln!(
                 stdout(),
-                "{tenant_id}\t{keys} keys to delete\t{bodies} responses to delete\t{deliveries} webhook events to delete"
+                "{tenant_id}\t{keys} keys to delete\t{bodies} responses to delete\t{webhook_events} webhook events to delete"
             )?;
         }
         return Ok(());
@@ -304,17 +304,17 @@ fn clean(config: &Config, dry_run: bool, force: bool) -> Result<(), CliError> {
     let cleaner = Cleaner::new(Pool::single(&config.database, config.pool_timeout));
     let mut done: BTreeMap<TenantId, [usize; 3]> = BTreeMap::new();
     let swept = actix_web::rt::System::new().block_on(cleaner.run_once(|batch| {
-        let [keys, bodies, deliveries] = done.entry(batch.tenant_id.clone()).or_default();
+        let [keys, bodies, webhook_events] = done.entry(batch.tenant_id.clone()).or_default();
         match batch.step {
             SweepStep::Keys => *keys += batch.rows,
             SweepStep::Bodies => *bodies += batch.rows,
-            SweepStep::Deliveries => *deliveries += batch.rows,
+            SweepStep::WebhookEvents => *webhook_events += batch.rows,
         }
     }));
-    for (tenant_id, [keys, bodies, deliveries]) in done {
+    for (tenant_id, [keys, bodies, webhook_events]) in done {
         writeln!(
             stdout(),
-            "{tenant_id}\t{keys} keys deleted\t{bodies} responses deleted\t{deliveries} webhook events deleted"
+            "{tenant_id}\t{keys} keys deleted\t{bodies} responses deleted\t{webhook_events} webhook events deleted"
         )?;
     }
     Ok(swept?)

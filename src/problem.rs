@@ -136,10 +136,10 @@ catalogue! {
     OrderWithdrawn: 409, No, Stored,
         "The order was withdrawn before it was sent to the ERP",
         "No action is needed: a later command cancelled or replaced the order. Appears only in operations.";
-    RefusedByErp: 409, No, Stored,
+    RejectedByErp: 409, No, Stored,
         "The ERP rejected it permanently",
         "The operation's last attempt has the reason. Correct and replace the order, or create a new one. Appears only in operations.";
-    RefusedByMailServer: 409, No, Stored,
+    RejectedByMailServer: 409, No, Stored,
         "The mail server rejected it permanently",
         "The operation's last attempt has the reason. Correct the order's customer.email if necessary, and send a new message. Appears only in operations.";
     Abandoned: 409, No, Stored,

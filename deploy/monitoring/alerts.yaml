@@ -6,11 +6,11 @@
 groups:
   - name: orders
     rules:
-      - alert: OrdersConnectionRests
+      - alert: OrdersCircuitOpen
         # Only a delivery closes a circuit breaker, so with an empty queue the destination may have
         # recovered long ago. Refunds share the ERP's breaker.
         expr: >-
-          time() - max by (tenant, destination, why) (orders_connection_resting_since_timestamp_seconds) > 300
+          time() - max by (tenant, destination, why) (orders_connection_circuit_open_since_timestamp_seconds) > 300
           and on (tenant, destination) (
             orders_messages_waiting{destination!="erp.refund"}
             or label_replace(orders_messages_waiting{destination="erp.refund"}, "destination", "erp", "", "")
@@ -25,20 +25,20 @@ groups:
             fix the key, URL or certificate; otherwise contact the operator of the destination.
           runbook: docs/runbook.md#alerts
 
-      - alert: OrdersShopFault
-        expr: time() - max by (tenant, channel, way) (orders_shop_fault_since_timestamp_seconds) > 900
+      - alert: OrdersShopError
+        expr: time() - max by (tenant, channel, way) (orders_shop_error_since_timestamp_seconds) > 900
         labels:
           severity: critical
         annotations:
           summary: "Orders from {{ $labels.channel }} may be missing ({{ $labels.way }})"
           description: >-
-            The shop's webhooks (`webhook`) or the polling of its API (`catch_up`) are failing. See
+            The shop's webhooks (`webhook`) or the polling of its API (`poll`) are failing. See
             `GET /v1/connections`, or run `order-service shop check --tenant {{ $labels.tenant }}
             --channel {{ $labels.channel }}`.
           runbook: docs/runbook.md#alerts
 
-      - alert: OrdersNeedAPerson
-        expr: max by (tenant) (orders_stuck - orders_stuck_refunds - orders_stuck_differences or orders_stuck) > 0
+      - alert: OrdersIssuesOpen
+        expr: max by (tenant) (orders_issues - orders_issues_refunds - orders_issues_differences or orders_issues) > 0
         for: 5m
         labels:
           severity: critical
@@ -50,7 +50,7 @@ groups:
           runbook: docs/runbook.md#alerts
 
       - alert: OrdersRefundsWait
-        expr: max by (tenant) (orders_stuck_refunds) > 0
+        expr: max by (tenant) (orders_issues_refunds) > 0
         for: 1h
         labels:
           severity: warning
@@ -62,7 +62,7 @@ groups:
           runbook: docs/runbook.md#alerts
 
       - alert: OrdersBooksDiffer
-        expr: max by (tenant) (orders_stuck_differences) > 0
+        expr: max by (tenant) (orders_issues_differences) > 0
         for: 15m
         labels:
           severity: warning
@@ -80,8 +80,8 @@ groups:
         annotations:
           summary: "{{ $labels.tenant }}: a message to {{ $labels.destination }} has been queued for {{ $value | humanizeDuration }}"
           description: >-
-            Check `GET /v1/connections`: `resting` means an open circuit breaker, and `missing`
-            needs `erp set`. If all are `working`, check that a relay is running (ORDERS_RELAY, or
+            Check `GET /v1/connections`: `circuit_open` means that the destination keeps failing, and `missing`
+            needs `erp set`. If all are `healthy`, check that a relay is running (ORDERS_RELAY, or
             `order-service relay`), and read its log.
           runbook: docs/runbook.md#alerts
 
@@ -122,7 +122,7 @@ groups:
             closed channel.
           runbook: docs/runbook.md#alerts
 
-      - alert: OrdersFaults
+      - alert: OrdersErrors
         expr: sum by (route) (rate(orders_http_requests_total{status=~"5.."}[5m])) > 0.02
         for: 5m
         labels:
@@ -154,7 +154,7 @@ groups:
       - alert: OrdersRetriedTooLate
         expr: >-
           sum(increase(orders_commands_total{outcome="expired"}[1h])) > 0
-          or sum(increase(orders_replay_window_used_ratio_count[1h])) - sum(increase(orders_replay_window_used_ratio_bucket{le="0.75"}[1h])) > 0
+          or sum(increase(orders_response_ttl_used_ratio_count[1h])) - sum(increase(orders_response_ttl_used_ratio_bucket{le="0.75"}[1h])) > 0
         labels:
           severity: warning
         annotations:

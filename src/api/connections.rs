@@ -17,8 +17,8 @@ use crate::store::shop::{self, Intake, Shop};
 
 /// Get the state of the connections
 ///
-/// Reports whether the ERP, the mail server and each shop can be reached. While a connection is
-/// unavailable (`resting`), its messages stay queued and are retried automatically. `reason` has
+/// Reports whether the ERP, the mail server and each shop can be reached. While a connection's
+/// state is `circuit_open`, its messages stay queued and are retried automatically. `reason` has
 /// the same text as `order-service erp check`.
 #[utoipa::path(
     get,
@@ -62,9 +62,9 @@ crate::token_enum! {
     /// The health of a connection.
     enum ConnectionState {
         /// Healthy, as far as is known.
-        Healthy = "working",
+        Healthy = "healthy",
         /// Unavailable: the circuit breaker is open.
-        Unavailable = "resting",
+        CircuitOpen = "circuit_open",
         /// Not configured. Its messages stay queued.
         Missing = "missing",
     }
@@ -94,7 +94,7 @@ struct ShopView {
     paused: bool,
     /// The errors that block the import. Empty if it is healthy.
     #[schema(inline)]
-    faults: Vec<ImportErrorView>,
+    errors: Vec<ImportErrorView>,
 }
 
 /// An error in one of the two import paths.
@@ -120,9 +120,9 @@ struct View {
     kind: Option<String>,
     #[schema(schema_with = STATE)]
     state: &'static str,
-    /// Since when the connection has been unavailable.
+    /// Since when the circuit has been open.
     #[schema(format = DateTime, required)]
-    resting_since: Option<String>,
+    circuit_open_since: Option<String>,
     /// A human-readable cause, quoting the receiver if it gave one.
     #[schema(required)]
     reason: Option<String>,
@@ -133,7 +133,7 @@ struct View {
     /// still sent.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    poll_fault: Option<String>,
+    poll_error: Option<String>,
     /// Since when an operator has paused it at the desk. Absent if it is not paused. Its messages
     /// stay queued meanwhile.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -144,12 +144,12 @@ struct View {
 const WAY: SchemaFn = || {
     open_enum(
         Intake::TEXTS,
-        "`webhook`: the shop sends events. `catch_up`: it is polled every five minutes.",
+        "`webhook`: the shop sends events. `poll`: it is polled every five minutes.",
     )
 };
 const STATE: SchemaFn = || {
-    let doc = "`working`: healthy. `resting`: unavailable, with the circuit breaker open. `missing`: not configured, so \
-        its messages stay queued.";
+    let doc = "`healthy`: no outage is known. `circuit_open`: delivery is paused, because it keeps failing. \
+        `missing`: not configured, so its messages stay queued.";
     open_enum(ConnectionState::TEXTS, doc)
 };
 
@@ -163,7 +163,7 @@ fn view_shop(shop: &Shop) -> ShopView {
         channel: shop.channel.clone(),
         kind: shop.kind.clone(),
         paused: shop.paused_at.is_some(),
-        faults: shop.errors().map(error).collect(),
+        errors: shop.errors().map(error).collect(),
     }
 }
 
@@ -171,21 +171,21 @@ fn view(destination: Destination, connection: Option<&Connection>) -> View {
     let unavailable = connection.filter(|connection| connection.paused_until.is_some());
     let state = match (connection, unavailable) {
         (None, _) => ConnectionState::Missing,
-        (_, Some(_)) => ConnectionState::Unavailable,
+        (_, Some(_)) => ConnectionState::CircuitOpen,
         (_, None) => ConnectionState::Healthy,
     };
     View {
         destination: destination.to_string(),
         kind: connection.map(|connection| connection.kind.clone()),
         state: state.as_str(),
-        resting_since: unavailable
+        circuit_open_since: unavailable
             .and_then(|connection| connection.circuit_open_since)
             .map(db::rfc3339),
         reason: unavailable.and_then(|connection| connection.pause_reason.clone()),
         next_attempt_at: unavailable
             .and_then(|connection| connection.paused_until)
             .map(db::rfc3339),
-        poll_fault: connection.and_then(|connection| connection.poll_error.clone()),
+        poll_error: connection.and_then(|connection| connection.poll_error.clone()),
         paused_since: connection
             .and_then(|connection| connection.paused_at)
             .map(db::rfc3339),
@@ -197,8 +197,8 @@ fn connections_example() -> Value {
         "connections": [{
             "destination": "erp",
             "kind": "webhook",
-            "state": "resting",
-            "restingSince": TIMESTAMP,
+            "state": "circuit_open",
+            "circuitOpenSince": TIMESTAMP,
             "reason": "the ERP returned 401",
             "nextAttemptAt": "2026-12-02T08:30:31.402Z",
         }],
@@ -206,7 +206,7 @@ fn connections_example() -> Value {
             "channel": "woocommerce/sk",
             "kind": "woocommerce",
             "paused": false,
-            "faults": [{ "way": "webhook", "since": TIMESTAMP, "reason": "The shop has disabled the webhook." }],
+            "errors": [{ "way": "webhook", "since": TIMESTAMP, "reason": "The shop has disabled the webhook." }],
         }],
     })
 }

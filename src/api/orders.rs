@@ -109,7 +109,7 @@ pub async fn create_order(
 ///   content. A rejected order is sent again even if it is unchanged.
 /// - **In the ERP, or being sent:** the order is amended, and the change is queued behind its other
 ///   messages. `links.operation` succeeds once the ERP has applied it. If the ERP rejects it, the
-///   operation fails with `RefusedByErp`, the order keeps its new content, and an issue is raised.
+///   operation fails with `RejectedByErp`, the order keeps its new content, and an issue is raised.
 /// - **Otherwise** the response is 409 `OrderNotReplaceable`, and nothing changes: the connection
 ///   accepts no amendments, the export needs an operator, or the order is cancelled or abandoned.
 ///
@@ -198,7 +198,7 @@ pub async fn cancel_order(
 ///
 /// Stops the goods that have not left, for example during a fraud check, until the order is
 /// released. `links.operation` succeeds once the ERP has stopped them, and fails with
-/// `RefusedByErp` if that is too late. The order has the issue `goods_stopped` meanwhile.
+/// `RejectedByErp` if that is too late. The order has the issue `goods_stopped` meanwhile.
 ///
 /// An order that is already on hold stays so. If the connection to the ERP accepts no holds, the
 /// response is 409 `NotSupportedByErp`, because the goods would ship.

@@ -15,8 +15,8 @@ use crate::problem::{CATALOGUE, Code, Storage};
 
 /// Get the idempotency policy
 ///
-/// Returns the key syntax, what is stored, the TTL (`replayWindow`) and the key retention
-/// (`keyMemory`). Read it at startup, and stop retrying a request before its TTL ends.
+/// Returns the key syntax, what is stored, the response TTL and the key retention. Read it at
+/// startup, and stop retrying a request before its TTL ends.
 #[utoipa::path(
     get,
     path = "/v1/idempotency-policy",
@@ -55,16 +55,16 @@ pub(super) struct Policy {
     recorded: StoragePolicy,
     /// The TTL: how long a stored response is replayed, as an ISO 8601 duration.
     #[schema(pattern = "^P")]
-    replay_window: String,
+    response_ttl: String,
     /// The same in whole seconds, rounded down.
     #[schema(value_type = usize)]
-    replay_window_seconds: u64,
+    response_ttl_seconds: u64,
     /// The key retention: how long a used key stays reserved, as an ISO 8601 duration.
     #[schema(pattern = "^P")]
-    key_memory: String,
+    key_retention: String,
     /// The same in whole seconds, rounded down.
     #[schema(value_type = usize)]
-    key_memory_seconds: u64,
+    key_retention_seconds: u64,
     /// When the TTL and the key retention start.
     windows_count_from: &'static str,
     /// How long a request waits for a concurrent one with the same key before it gets 409
@@ -143,10 +143,10 @@ impl Policy {
                 errors: codes(Storage::Stored),
                 never: codes(Storage::NotStored),
             },
-            replay_window: iso_8601(config.response_ttl),
-            replay_window_seconds: config.response_ttl.as_secs(),
-            key_memory: iso_8601(config.key_retention),
-            key_memory_seconds: config.key_retention.as_secs(),
+            response_ttl: iso_8601(config.response_ttl),
+            response_ttl_seconds: config.response_ttl.as_secs(),
+            key_retention: iso_8601(config.key_retention),
+            key_retention_seconds: config.key_retention.as_secs(),
             windows_count_from: "the moment the operation became final",
             wait_limit: iso_8601(config.wait_limit),
             wait_limit_seconds: config.wait_limit.as_secs(),

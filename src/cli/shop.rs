@@ -172,7 +172,7 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
             } in shop::all(&mut db)?
             {
                 let state = paused_at.map_or_else(
-                    || "working".to_owned(),
+                    || "active".to_owned(),
                     |at| format!("paused {}", db::rfc3339(at)),
                 );
                 writeln!(

@@ -155,7 +155,7 @@ impl CreateRefund {
         let mut violations = Violations::default();
         for (index, item) in self.0.items.iter().enumerate() {
             if ledger.order().line(&item.line_id).is_none()
-                && !ledger.lowered_lines().contains(&item.line_id)
+                && !ledger.reduced_lines().contains(&item.line_id)
             {
                 let message = "The order has no line with this lineId.";
                 violations.add(

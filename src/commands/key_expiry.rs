@@ -30,7 +30,7 @@ pub fn delete_expired(
     let retention_ended = operations::table
         .filter(operations::tenant_id.eq(claims::tenant_id))
         .filter(operations::operation_id.eq(claims::operation_id))
-        .filter(operations::remember_until.le(now));
+        .filter(operations::retain_until.le(now));
     let expired = claims::table
         .filter(claims::tenant_id.eq(tenant_id))
         .filter(claims::client_id.eq(client_id))

@@ -27,7 +27,6 @@ diesel::table! {
         scopes -> Text,
         created_at -> Timestamp,
         revoked_at -> Nullable<Timestamp>,
-        #[sql_name = "last_used_on"]
         last_used_at -> Nullable<Timestamp>,
         is_revoked -> Bool,
     }
@@ -76,18 +75,17 @@ diesel::table! {
         error -> Nullable<Text>,
         order_id -> Nullable<Text>,
         resource -> Nullable<Text>,
-        reply_status -> Integer,
-        reply_content_type -> Text,
-        reply_location -> Nullable<Text>,
-        reply_body -> Nullable<Text>,
-        #[sql_name = "member_digests"]
+        response_status -> Integer,
+        response_content_type -> Text,
+        response_location -> Nullable<Text>,
+        response_body -> Nullable<Text>,
         field_digests -> Nullable<Text>,
         trace_id -> Text,
         created_at -> Timestamp,
         updated_at -> Timestamp,
         completed_at -> Nullable<Timestamp>,
         replay_until -> Nullable<Timestamp>,
-        remember_until -> Nullable<Timestamp>,
+        retain_until -> Nullable<Timestamp>,
     }
 }
 
@@ -120,7 +118,7 @@ diesel::table! {
         was_paid_in_full -> Bool,
         returned -> Nullable<Text>,
         accepted_unpaid -> Nullable<Text>,
-        lowered_lines -> Nullable<Text>,
+        reduced_lines -> Nullable<Text>,
         payment_status -> Nullable<Text>,
         debt -> BigInt,
         booked_by_hand -> Nullable<Text>,
@@ -135,7 +133,7 @@ diesel::table! {
     order_sequences (tenant_id, order_id) {
         tenant_id -> Text,
         order_id -> Text,
-        last_state_number -> BigInt,
+        last_sequence -> BigInt,
     }
 }
 
@@ -188,17 +186,13 @@ diesel::table! {
         created_at -> Timestamp,
         next_attempt_at -> Timestamp,
         attempts -> Integer,
-        #[sql_name = "spent"]
         counted_attempts -> Integer,
-        #[sql_name = "spent_since"]
         failing_since -> Nullable<Timestamp>,
         lease_token -> Nullable<Text>,
         unknown_since -> Nullable<Timestamp>,
-        #[sql_name = "resend_asked"]
         resend_requested -> Integer,
         last_outcome -> Nullable<Text>,
         trace_id -> Text,
-        #[sql_name = "elsewhere"]
         destination_changed -> Integer,
         traceparent -> Text,
     }
@@ -232,13 +226,11 @@ diesel::table! {
         pause_reason -> Nullable<Text>,
         created_at -> Timestamp,
         updated_at -> Timestamp,
-        #[sql_name = "resting_since"]
         circuit_open_since -> Nullable<Timestamp>,
         pause_outcome -> Nullable<Text>,
         restored_at -> Nullable<Timestamp>,
         next_poll_at -> Nullable<Timestamp>,
         polled_until -> Nullable<Timestamp>,
-        #[sql_name = "poll_fault"]
         poll_error -> Nullable<Text>,
         stalled_at -> Nullable<Timestamp>,
         mappings -> Text,
@@ -250,7 +242,7 @@ diesel::table! {
 }
 
 diesel::table! {
-    interventions (tenant_id, operation_id) {
+    audit_log (tenant_id, operation_id) {
         tenant_id -> Text,
         operation_id -> Text,
         target_operation_id -> Text,
@@ -386,17 +378,12 @@ diesel::table! {
         settings -> Text,
         key_hash -> Text,
         paused_at -> Nullable<Timestamp>,
-        #[sql_name = "next_look_at"]
         next_poll_at -> Timestamp,
         seen_until -> Timestamp,
         created_at -> Timestamp,
-        #[sql_name = "webhook_fault"]
         webhook_error -> Nullable<Text>,
-        #[sql_name = "webhook_fault_since"]
         webhook_error_since -> Nullable<Timestamp>,
-        #[sql_name = "catch_up_fault"]
         poll_error -> Nullable<Text>,
-        #[sql_name = "catch_up_fault_since"]
         poll_error_since -> Nullable<Timestamp>,
         page_size -> Integer,
         compared_until -> Nullable<Timestamp>,
@@ -475,6 +462,6 @@ diesel::allow_tables_to_appear_in_same_query!(orders, order_lines, outbox);
 diesel::allow_tables_to_appear_in_same_query!(orders, order_checks);
 diesel::allow_tables_to_appear_in_same_query!(outbox, attempts, connections);
 diesel::allow_tables_to_appear_in_same_query!(outbox, operations);
-diesel::allow_tables_to_appear_in_same_query!(interventions, operations);
+diesel::allow_tables_to_appear_in_same_query!(audit_log, operations);
 diesel::allow_tables_to_appear_in_same_query!(outbox, messages);
 diesel::allow_tables_to_appear_in_same_query!(reservations, reservation_lines);

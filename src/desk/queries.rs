@@ -12,7 +12,7 @@ use rust_decimal::Decimal;
 
 use super::badge::{Attention, Badges};
 use super::display::DisplayTime;
-use crate::db::schema::{interventions, issues, operations, orders, outbox};
+use crate::db::schema::{audit_log, issues, operations, orders, outbox};
 use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
 use crate::issues::IssueCode;
@@ -318,16 +318,16 @@ pub fn decisions(
     limit: i64,
 ) -> Result<Vec<Decided>, DbError> {
     let target = operations::tenant_id
-        .eq(interventions::tenant_id)
-        .and(operations::operation_id.eq(interventions::target_operation_id));
+        .eq(audit_log::tenant_id)
+        .and(operations::operation_id.eq(audit_log::target_operation_id));
     let found: Vec<(Decision, Option<String>, String)> = on_db!(db, conn => {
-        let mut rows = interventions::table
+        let mut rows = audit_log::table
             .left_join(operations::table.on(target))
-            .filter(interventions::tenant_id.eq(tenant_id))
-            .select((Decision::as_select(), operations::order_id.nullable(), interventions::target_operation_id))
+            .filter(audit_log::tenant_id.eq(tenant_id))
+            .select((Decision::as_select(), operations::order_id.nullable(), audit_log::target_operation_id))
             .into_boxed();
-        after_cursor!(rows, after, (interventions::created_at, interventions::operation_id));
-        rows.order((interventions::created_at.desc(), interventions::operation_id.desc())).limit(limit).load(conn)
+        after_cursor!(rows, after, (audit_log::created_at, audit_log::operation_id));
+        rows.order((audit_log::created_at.desc(), audit_log::operation_id.desc())).limit(limit).load(conn)
     })?;
     Ok(found
         .into_iter()

@@ -61,8 +61,8 @@ const OWN_CLIENTS: [&str; 2] = ["erp/poll", crate::workers::reconcile::CLIENT_ID
 /// Errors that an operation gets after its command was accepted. The attempt, cancellation or
 /// decision that caused them has its own entry.
 const LATER: &[Code] = &[
-    Code::RefusedByErp,
-    Code::RefusedByMailServer,
+    Code::RejectedByErp,
+    Code::RejectedByMailServer,
     Code::Abandoned,
     Code::OrderWithdrawn,
 ];

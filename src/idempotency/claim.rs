@@ -68,15 +68,15 @@ pub struct ExistingClaim {
     error: Option<String>,
     order_id: Option<OrderId>,
     resource: Option<String>,
-    reply_status: i32,
-    reply_content_type: String,
-    reply_location: Option<String>,
-    reply_body: Option<String>,
+    response_status: i32,
+    response_content_type: String,
+    response_location: Option<String>,
+    response_body: Option<String>,
     field_digests: Option<String>,
     /// The end of the response TTL; `None` until the operation is final.
     replay_until: Option<Timestamp>,
     /// The end of the key retention; `None` until the operation is final.
-    remember_until: Option<Timestamp>,
+    retain_until: Option<Timestamp>,
     now: Timestamp,
 }
 
@@ -103,19 +103,19 @@ pub fn load(db: &mut Db, request: &RequestContext) -> Result<ExistingClaim, DbEr
             operations::error,
             operations::order_id,
             operations::resource,
-            operations::reply_status,
-            operations::reply_content_type,
-            operations::reply_location,
-            operations::reply_body,
+            operations::response_status,
+            operations::response_content_type,
+            operations::response_location,
+            operations::response_body,
             operations::field_digests,
             operations::replay_until,
-            operations::remember_until,
+            operations::retain_until,
             Clock,
         ))
         .get_result(conn)
         .optional())?;
     found
-        .filter(|claim| claim.remember_until.is_none_or(|end| end > claim.now))
+        .filter(|claim| claim.retain_until.is_none_or(|end| end > claim.now))
         .ok_or(DbError::ClaimStale)
 }
 
@@ -137,14 +137,14 @@ impl ExistingClaim {
             .replay_until
             .unwrap_or(self.now + request.retention.response_ttl);
         let is_expired = self.is_expired();
-        match self.reply_body {
+        match self.response_body {
             Some(body) if !is_expired => {
                 let response = StoredResponse {
-                    status: u16::try_from(self.reply_status).map_err(|_| {
-                        DbError::Bug(format!("invalid stored status {}", self.reply_status))
+                    status: u16::try_from(self.response_status).map_err(|_| {
+                        DbError::Bug(format!("invalid stored status {}", self.response_status))
                     })?,
-                    content_type: self.reply_content_type,
-                    location: self.reply_location,
+                    content_type: self.response_content_type,
+                    location: self.response_location,
                     body,
                 };
                 let ttl_remaining = (expires - self.now).to_std().unwrap_or_default();
@@ -214,17 +214,17 @@ struct NewOperation {
     error: Option<&'static str>,
     order_id: Option<OrderId>,
     resource: Option<String>,
-    reply_status: i32,
-    reply_content_type: String,
-    reply_location: Option<String>,
-    reply_body: String,
+    response_status: i32,
+    response_content_type: String,
+    response_location: Option<String>,
+    response_body: String,
     field_digests: String,
     trace_id: String,
     created_at: Timestamp,
     updated_at: Timestamp,
     completed_at: Option<Timestamp>,
     replay_until: Option<Timestamp>,
-    remember_until: Option<Timestamp>,
+    retain_until: Option<Timestamp>,
 }
 
 impl Claim {
@@ -257,17 +257,17 @@ impl Claim {
             error: result.error,
             order_id: result.order_id,
             resource: result.resource,
-            reply_status: i32::from(response.status),
-            reply_content_type: response.content_type.clone(),
-            reply_location: response.location.clone(),
-            reply_body: response.body.clone(),
+            response_status: i32::from(response.status),
+            response_content_type: response.content_type.clone(),
+            response_location: response.location.clone(),
+            response_body: response.body.clone(),
             field_digests: request.field_digests.clone(),
             trace_id: request.trace_id.clone(),
             created_at: now,
             updated_at: now,
             completed_at,
             replay_until: completed_at.map(|at| at + retention.response_ttl),
-            remember_until: completed_at.map(|at| at + retention.key_retention),
+            retain_until: completed_at.map(|at| at + retention.key_retention),
         };
         db.insert(operations::table, operation)?;
         Ok(Outcome::First {

@@ -39,9 +39,9 @@ impl Status {
 /// before the retention job deletes them.
 #[diesel::dsl::auto_type]
 pub(crate) fn retained() -> _ {
-    operations::remember_until
+    operations::retain_until
         .is_null()
-        .or(operations::remember_until.gt(db::Clock.nullable()))
+        .or(operations::retain_until.gt(db::Clock.nullable()))
 }
 
 /// Sets the status and error code of those `operation_ids` that are not yet final. A final status
@@ -69,7 +69,7 @@ pub fn update(
             operations::updated_at.eq(now),
             operations::completed_at.eq(status.is_final().then_some(now)),
             operations::replay_until.eq(until(retention.response_ttl)),
-            operations::remember_until.eq(until(retention.key_retention)),
+            operations::retain_until.eq(until(retention.key_retention)),
         ))
         .execute(conn))?;
     Ok(())

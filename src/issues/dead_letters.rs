@@ -115,7 +115,7 @@ pub struct DeadLetterCursor {
 /// use the index.
 pub(crate) const UNRESOLVED: &str = "operations.status = 'unresolved'";
 
-/// The predicate of the partial index `orders_refused`: a rejected order that no operator has given
+/// The predicate of the partial index `orders_rejected`: a rejected order that no operator has given
 /// up.
 const REJECTED: &str = "orders.status = 'rejected' AND orders.given_up_at IS NULL";
 

@@ -34,7 +34,7 @@ use crate::{json, on_db};
 /// The kind of the message that carries a [`BookkeepingRequest`].
 const BOOKKEEPING: Kind = Kind::Erp(MessageType::BookkeepingDue);
 
-/// The command name of that message's operation. It is stored, so it keeps its older wording.
+/// The command name of that message's operation. Like every command name, it never changes.
 const COMMAND: &str = "orders.settle";
 
 /// When the service recorded an order and its refunds.

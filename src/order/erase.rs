@@ -7,11 +7,11 @@ use diesel::prelude::*;
 use model::order::{Address, Discount, Order, OrderLine, OrderPayment};
 
 use crate::body::Body;
-use crate::db::schema::{attempts, interventions, operations, order_names, orders, outbox};
+use crate::db::schema::{attempts, audit_log, operations, order_names, orders, outbox};
 use crate::db::{self, Db, DbError, LOCK_WAIT};
 use crate::id::{OrderId, TenantId};
 use crate::outbox::{self as messages, Kind, State};
-use crate::store::audit_log::{self, Entry};
+use crate::store::audit_log::{Entry, record};
 use crate::store::order::{self, OrderRow};
 use crate::store::refund::{self, Refund};
 use crate::store::shipment::{self, Shipment};
@@ -388,18 +388,18 @@ fn erase_reasons_of_operators(
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(operations::order_id.eq(&order.order_id))
         .select(operations::operation_id);
-    on_db!(&mut *db, conn => diesel::update(interventions::table
-        .filter(interventions::tenant_id.eq(tenant_id))
-        .filter(interventions::target_operation_id.eq_any(operations_of_order)))
-        .set(interventions::reason.eq(None::<String>))
+    on_db!(&mut *db, conn => diesel::update(audit_log::table
+        .filter(audit_log::tenant_id.eq(tenant_id))
+        .filter(audit_log::target_operation_id.eq_any(operations_of_order)))
+        .set(audit_log::reason.eq(None::<String>))
         .execute(conn))?;
 
     // The decisions about the order itself. The reason for an earlier erasure is kept.
-    on_db!(db, conn => diesel::update(interventions::table
-        .filter(interventions::tenant_id.eq(tenant_id))
-        .filter(interventions::target_operation_id.eq(&order.order_id))
-        .filter(interventions::decision.ne(ERASE)))
-        .set(interventions::reason.eq(None::<String>))
+    on_db!(db, conn => diesel::update(audit_log::table
+        .filter(audit_log::tenant_id.eq(tenant_id))
+        .filter(audit_log::target_operation_id.eq(&order.order_id))
+        .filter(audit_log::decision.ne(ERASE)))
+        .set(audit_log::reason.eq(None::<String>))
         .execute(conn))?;
 
     Ok(())
@@ -426,5 +426,5 @@ fn record_in_audit_log(
         trace_id: &id,
         now,
     };
-    audit_log::record(db, &entry)
+    record(db, &entry)
 }

@@ -116,7 +116,7 @@ fn rebuild(
         paid,
         reversals,
         refunds: refunds.with_split,
-        lowered_lines: read_lowered_lines(row)?,
+        reduced_lines: read_reduced_lines(row)?,
         shipments,
         returns: row.returned.as_deref().map(order::read).transpose()?,
         fulfilment: row.fulfilment,
@@ -133,8 +133,8 @@ fn rebuild(
 
 /// The ids of the lines that edits have reduced after the payment. The row has them as a JSON
 /// array.
-fn read_lowered_lines(row: &OrderRow) -> Result<BTreeSet<String>, DbError> {
-    let Some(json) = &row.lowered_lines else {
+fn read_reduced_lines(row: &OrderRow) -> Result<BTreeSet<String>, DbError> {
+    let Some(json) = &row.reduced_lines else {
         return Ok(BTreeSet::new());
     };
 

@@ -178,7 +178,7 @@ fn operation_status(kind: Kind, state: State) -> (Status, Option<Code>) {
 /// The error code of an operation whose message has ended as rejected.
 fn rejection_code(kind: Kind) -> Code {
     match kind {
-        Kind::Mail => Code::RefusedByMailServer,
+        Kind::Mail => Code::RejectedByMailServer,
 
         Kind::Erp(
             MessageType::OrderCreated
@@ -186,7 +186,7 @@ fn rejection_code(kind: Kind) -> Code {
             | MessageType::OrderAmended
             | MessageType::OrderHeld
             | MessageType::OrderReleased,
-        ) => Code::RefusedByErp,
+        ) => Code::RejectedByErp,
 
         // An ERP rejects a cancellation when it is too late.
         Kind::Erp(MessageType::OrderCancelled) => Code::OrderNotCancellable,

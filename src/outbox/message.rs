@@ -24,11 +24,11 @@ text_enum! {
         /// A relay is sending it, or crashed while doing so. The lease ends at `next_attempt_at`.
         Leased = "leased",
         /// Needs an operator, and blocks its order's later messages to the same destination.
-        DeadLetter = "parked",
+        DeadLetter = "dead_letter",
         /// The destination has it. Final.
         Delivered = "delivered",
         /// The destination rejected it. Final.
-        Rejected = "refused",
+        Rejected = "rejected",
         /// An operator gave it up. Final.
         Abandoned = "abandoned",
         /// A command withdrew it before it was sent, or the tenant has no ERP. Final.

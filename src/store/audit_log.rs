@@ -2,7 +2,7 @@
 
 use diesel::prelude::*;
 
-use crate::db::schema::interventions;
+use crate::db::schema::audit_log;
 use crate::db::{self, Db, DbError};
 use crate::id::TenantId;
 use crate::on_db;
@@ -35,23 +35,23 @@ pub struct Entry<'a> {
 /// Records a decision in the transaction that applies it.
 pub fn record(db: &mut Db, entry: &Entry<'_>) -> Result<(), DbError> {
     let row = (
-        interventions::tenant_id.eq(entry.tenant_id),
-        interventions::operation_id.eq(entry.decision_id),
-        interventions::target_operation_id.eq(entry.target),
-        interventions::client_id.eq(entry.who),
-        interventions::decision.eq(entry.decision),
-        interventions::erp_reference.eq(entry.erp_reference),
-        interventions::reason.eq(entry.reason),
-        interventions::trace_id.eq(entry.trace_id),
-        interventions::created_at.eq(entry.now),
+        audit_log::tenant_id.eq(entry.tenant_id),
+        audit_log::operation_id.eq(entry.decision_id),
+        audit_log::target_operation_id.eq(entry.target),
+        audit_log::client_id.eq(entry.who),
+        audit_log::decision.eq(entry.decision),
+        audit_log::erp_reference.eq(entry.erp_reference),
+        audit_log::reason.eq(entry.reason),
+        audit_log::trace_id.eq(entry.trace_id),
+        audit_log::created_at.eq(entry.now),
     );
-    on_db!(db, conn => diesel::insert_into(interventions::table).values(row).execute(conn))?;
+    on_db!(db, conn => diesel::insert_into(audit_log::table).values(row).execute(conn))?;
     Ok(())
 }
 
 /// A recorded decision.
 #[derive(Clone, Debug, PartialEq, Eq, Queryable, Selectable)]
-#[diesel(table_name = interventions)]
+#[diesel(table_name = audit_log)]
 pub struct Decision {
     /// The decision's operation id, or another unique id if it was made with the CLI.
     #[diesel(column_name = operation_id)]
@@ -75,11 +75,11 @@ pub fn about(
     tenant_id: &TenantId,
     operation_ids: &[String],
 ) -> Result<Vec<(String, Decision)>, DbError> {
-    let decisions = on_db!(db, conn => interventions::table
-        .filter(interventions::tenant_id.eq(tenant_id))
-        .filter(interventions::target_operation_id.eq_any(operation_ids))
-        .order((interventions::created_at, interventions::operation_id))
-        .select((interventions::target_operation_id, Decision::as_select()))
+    let decisions = on_db!(db, conn => audit_log::table
+        .filter(audit_log::tenant_id.eq(tenant_id))
+        .filter(audit_log::target_operation_id.eq_any(operation_ids))
+        .order((audit_log::created_at, audit_log::operation_id))
+        .select((audit_log::target_operation_id, Decision::as_select()))
         .load(conn));
     Ok(decisions?)
 }

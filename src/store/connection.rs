@@ -373,14 +373,14 @@ pub fn log_breaker(before: &Connection, after: &Connection) {
     match (before.circuit_open_since, after.circuit_open_since) {
         (since, Some(now)) if since != Some(now) => log::warn!(
             target: CONNECTION_LOG,
-            tenant:% = tenant_id, destination:%, state = "resting",
+            tenant:% = tenant_id, destination:%, state = "circuit_open",
             until:% = after.paused_until.map(db::rfc3339).unwrap_or_default(),
             reason = after.pause_reason.as_deref().unwrap_or_default();
             "circuit breaker opened"
         ),
         (Some(since), None) => log::info!(
             target: CONNECTION_LOG,
-            tenant:% = tenant_id, destination:%, state = "working", resting_since:% = db::rfc3339(since);
+            tenant:% = tenant_id, destination:%, state = "healthy", circuit_open_since:% = db::rfc3339(since);
             "circuit breaker closed"
         ),
         _ => {}

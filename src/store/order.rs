@@ -280,7 +280,7 @@ pub struct OrderRow {
     /// The amount without which an operator lets it ship, an exact decimal.
     pub accepted_unpaid: Option<String>,
     /// The `lineId`s that edits have lowered after its payment, as JSON.
-    pub lowered_lines: Option<String>,
+    pub reduced_lines: Option<String>,
     /// Its [`manual_bookings`](OrderRow::manual_bookings), as JSON.
     booked_by_hand: Option<String>,
     /// Its [`stored_reversals`](OrderRow::stored_reversals), as JSON.

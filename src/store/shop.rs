@@ -89,7 +89,7 @@ text_enum! {
         /// The shop sends them.
         Webhook = "webhook",
         /// The service polls the shop.
-        CatchUp = "catch_up",
+        Poll = "poll",
     }
 }
 
@@ -142,7 +142,7 @@ impl Shop {
                 &self.webhook_error,
                 self.webhook_error_since,
             ),
-            (Intake::CatchUp, &self.poll_error, self.poll_error_since),
+            (Intake::Poll, &self.poll_error, self.poll_error_since),
         ];
         all.into_iter()
             .filter_map(|(intake, error, since)| Some((intake, error.as_deref()?, since?)))
@@ -493,6 +493,6 @@ pub fn has_executed(
         .filter(operations::tenant_id.eq(&key.tenant_id))
         .filter(operations::order_id.eq(&order.order_id))
         .filter(operations::command.eq(command))
-        .filter(operations::reply_status.lt(400));
+        .filter(operations::response_status.lt(400));
     Ok(on_db!(db, conn => diesel::select(diesel::dsl::exists(executed)).get_result(conn))?)
 }

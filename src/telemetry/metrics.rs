@@ -34,7 +34,7 @@ crate::token_enum! {
         /// The stored response was replayed.
         Replayed = "replayed",
         /// Rejected by a business rule. The rejection is stored.
-        Rejected = "refused",
+        Rejected = "rejected",
         /// The key was already used with a different payload.
         Conflict = "conflict",
         /// The first request with the key was still in progress when the wait ended.
@@ -42,7 +42,7 @@ crate::token_enum! {
         /// The response TTL has passed.
         Expired = "expired",
         /// An internal or database error. Nothing is stored.
-        Error = "fault",
+        Error = "error",
     }
 }
 
@@ -238,7 +238,7 @@ impl Metrics {
             .observe(took.as_secs_f64());
     }
 
-    /// Counts the rows of a cleanup batch. `step` is `keys`, `bodies` or `deliveries`.
+    /// Counts the rows of a cleanup batch. `step` is `keys`, `bodies` or `webhook_events`.
     pub fn count_cleaned(&self, step: &str, rows: usize) {
         self.cleaned.with_label_values(&[step]).inc_by(rows as u64);
     }
@@ -291,7 +291,7 @@ const VALID: &str = "the name is a valid constant and registered once";
 
 fn replay_ages() -> Histogram {
     let opts = HistogramOpts::new(
-        "orders_replay_window_used_ratio",
+        "orders_response_ttl_used_ratio",
         "Fraction of the response TTL that had elapsed at each replay; near 1, the retry was almost too late.",
     );
     Histogram::with_opts(opts.buckets(SHARE_BUCKETS.to_vec())).expect(VALID)

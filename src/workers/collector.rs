@@ -76,16 +76,16 @@ pub fn read(db: &mut Db) -> Result<Vec<Sample>, DbError> {
         samples.extend(books(db, tenant_id, &names.of(tenant_id))?);
         let tally = issues::tally(db, tenant_id, i64::MAX)?;
         let labels = [names.of(tenant_id)];
-        samples.push(sample(&gauge::STUCK, labels.clone(), tally.count));
+        samples.push(sample(&gauge::ISSUES, labels.clone(), tally.count));
         samples.push(sample(
-            &gauge::STUCK_REFUNDS,
+            &gauge::ISSUES_REFUNDS,
             labels.clone(),
             issues::count_refunds(db, tenant_id)?,
         ));
         samples.extend(
             tally
                 .oldest
-                .map(|oldest| sample(&gauge::STUCK_SINCE, labels, seconds(oldest))),
+                .map(|oldest| sample(&gauge::ISSUES_OLDEST, labels, seconds(oldest))),
         );
     }
     for shop in shop::all(db)? {
@@ -150,7 +150,7 @@ pub fn read(db: &mut Db) -> Result<Vec<Sample>, DbError> {
 fn books(db: &mut Db, tenant_id: &TenantId, tenant: &str) -> Result<Vec<Sample>, DbError> {
     let differences = issues::entries::count(db, tenant_id, IssueCode::is_difference_in_figures)?;
     let mut samples = vec![sample(
-        &gauge::STUCK_DIFFERENCES,
+        &gauge::ISSUES_DIFFERENCES,
         [tenant.to_owned()],
         differences,
     )];
@@ -217,13 +217,13 @@ impl TenantLabels {
 fn oldest_due(db: &mut Db, tenant_id: &TenantId) -> Result<Option<db::Timestamp>, DbError> {
     let of_tenant = operations::table.filter(operations::tenant_id.eq(tenant_id));
     let body: Option<db::Timestamp> = on_db!(&mut *db, conn => of_tenant
-        .filter(operations::reply_body.is_not_null())
+        .filter(operations::response_body.is_not_null())
         .filter(operations::replay_until.is_not_null())
         .select(min(operations::replay_until))
         .first(conn))?;
     let key: Option<db::Timestamp> = on_db!(db, conn => of_tenant
-        .filter(operations::remember_until.is_not_null())
-        .select(min(operations::remember_until))
+        .filter(operations::retain_until.is_not_null())
+        .select(min(operations::retain_until))
         .first(conn))?;
     Ok(body.into_iter().chain(key).min())
 }

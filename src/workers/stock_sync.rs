@@ -323,21 +323,21 @@ impl StockSyncer {
             .collect();
         self.report(shop, IssueCode::StockUnknown, unknown).await?;
         let result = Box::pin(self.write(lease, api, plan.changes, written)).await;
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         for product in &facts.products {
             let reason = written
                 .rejected
                 .get(&product.id)
                 .map(String::as_str)
                 .or(written.unverified.why_not_converging(product));
-            faults.extend(
+            errors.extend(
                 reason.map(|reason| (product.sku.clone().unwrap_or_default(), reason.to_owned())),
             );
         }
-        let diverging = faults.len() - written.rejected.len();
+        let diverging = errors.len() - written.rejected.len();
         // After a failed request, it is not known whether the earlier rejections have ended.
-        if result.is_ok() || !faults.is_empty() {
-            self.report(shop, IssueCode::StockRejected, faults).await?;
+        if result.is_ok() || !errors.is_empty() {
+            self.report(shop, IssueCode::StockRejected, errors).await?;
         }
         result?;
         if diverging > 0 {

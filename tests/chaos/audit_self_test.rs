@@ -58,8 +58,8 @@ const ROWS: &[Corruption] = &[
         said: "messages without an operation",
     },
     Corruption {
-        statement: "UPDATE operations SET reply_body = reply_body || ' ' WHERE command = 'orders.create'",
-        undo: "UPDATE operations SET reply_body = trim(reply_body)",
+        statement: "UPDATE operations SET response_body = response_body || ' ' WHERE command = 'orders.create'",
+        undo: "UPDATE operations SET response_body = trim(response_body)",
         said: "not replayed as it was",
     },
     Corruption {
@@ -69,8 +69,8 @@ const ROWS: &[Corruption] = &[
         said: "claims without a result",
     },
     Corruption {
-        statement: "UPDATE outbox SET state = 'parked' WHERE kind = 'order.created'",
-        undo: "UPDATE outbox SET state = 'delivered' WHERE state = 'parked'",
+        statement: "UPDATE outbox SET state = 'dead_letter' WHERE kind = 'order.created'",
+        undo: "UPDATE outbox SET state = 'delivered' WHERE state = 'dead_letter'",
         said: "messages that are dead letters",
     },
 ];

@@ -34,7 +34,7 @@ on_both_databases! {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         erp.script(&[Step::Status(422), Step::AcceptThenCut]);
-        let (rejected, of_rejected) = create(&shop, "refused").await;
+        let (rejected, of_rejected) = create(&shop, "rejected").await;
         let payment = json!({"orderId": rejected, "amount": "5", "currency": "EUR", "method": "card"});
         let payment = shop.post("/v1/payments", "p", &payment).await.expect(201).json();
         relay.drain(&world).await;
@@ -52,13 +52,13 @@ on_both_databases! {
         assert_eq!((&unresolved["reference"], &unresolved["externalOrderNumber"]), (&unknown["orderId"], &json!("2026-17")));
         assert_eq!((&unresolved["kind"], &unresolved["lastOutcome"]), (&json!("order.created"), &json!("unknown")));
         let rejection = json!({
-            "issueId": of_rejected, "code": "order_rejected", "orderId": rejected, "reference": "web/refused", "externalOrderNumber": null,
-            "channel": "web", "externalOrderId": "refused", "customer": null, "amount": null, "shopLink": null, "answers": [],
-            "operationId": of_rejected, "kind": "order.created", "lastOutcome": "refused", "detail": "the ERP returned 422: the ERP's own words", "unknownSince": null,
+            "issueId": of_rejected, "code": "order_rejected", "orderId": rejected, "reference": "web/rejected", "externalOrderNumber": null,
+            "channel": "web", "externalOrderId": "rejected", "customer": null, "amount": null, "shopLink": null, "answers": [],
+            "operationId": of_rejected, "kind": "order.created", "lastOutcome": "rejected", "detail": "the ERP returned 422: the ERP's own words", "unknownSince": null,
         });
         let held_back = json!({
-            "issueId": payment["operationId"], "code": "order_not_exported", "orderId": rejected, "reference": "web/refused", "externalOrderNumber": null,
-            "channel": "web", "externalOrderId": "refused", "customer": null, "amount": null, "shopLink": null, "answers": [],
+            "issueId": payment["operationId"], "code": "order_not_exported", "orderId": rejected, "reference": "web/rejected", "externalOrderNumber": null,
+            "channel": "web", "externalOrderId": "rejected", "customer": null, "amount": null, "shopLink": null, "answers": [],
             "operationId": payment["operationId"], "kind": "payment.received", "lastOutcome": null, "detail": "it was not sent, because the ERP does not have its order", "unknownSince": null,
         });
         assert_eq!(found, [rejection], "the payment only waits for its order");
@@ -153,7 +153,7 @@ on_both_databases! {
             issues::tally(db, &"acme".into(), 100).expect("it works");
             assert_eq!(dead_letters::list(db, &"acme".into(), None, 10).expect("it works").len(), 2);
         });
-        for (table, index) in [("operations", "operations_unresolved"), ("orders", "orders_refused")] {
+        for (table, index) in [("operations", "operations_unresolved"), ("orders", "orders_rejected")] {
             let searches: Vec<&String> = sent.iter().filter(|sql| sql.contains(&format!("{table}.status"))).collect();
             assert_eq!(searches.len(), 2, "{sent:#?}");
             for sql in searches {

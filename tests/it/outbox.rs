@@ -86,7 +86,7 @@ on_both_databases! {
         relay.drain(&world).await;
         let (first, second) = (pay(&shop, &order_id, "p1").await, pay(&shop, &order_id, "p2").await);
         world.database().execute(&format!(
-            "UPDATE outbox SET state = 'parked' WHERE operation_id = '{first}'; \
+            "UPDATE outbox SET state = 'dead_letter' WHERE operation_id = '{first}'; \
              UPDATE outbox SET state = 'leased', lease_token = 'lost' WHERE operation_id = '{second}'"
         ));
         relay.drain(&world).await;
@@ -120,7 +120,7 @@ on_both_databases! {
         for number in 0..80 {
             pay(&shop, &order_id, &format!("p{number}")).await;
         }
-        world.database().execute("UPDATE outbox SET state = 'parked' WHERE kind = 'order.created'");
+        world.database().execute("UPDATE outbox SET state = 'dead_letter' WHERE kind = 'order.created'");
         create(&shop, "free").await;
         let attempts = relay.step().await + relay.step().await;
         assert_eq!((attempts, erp.orders()), (1, vec!["web/free".to_owned()]));

@@ -58,7 +58,7 @@ class Model:
             service.serve().post("/v1/orders", ORDER)
             until("the order is delivered", lambda: self.query("SELECT status FROM operations") == "succeeded")
         # Most orders are past the response TTL, and the retention job has run.
-        self.query("UPDATE operations SET reply_body = NULL, member_digests = NULL")
+        self.query("UPDATE operations SET response_body = NULL, field_digests = NULL")
         # The search term of a parcel. The parcel itself would need a second operation.
         self.query(
             f"INSERT INTO order_names (tenant_id, name, order_id) SELECT tenant_id, 'jd{NUMBER}', order_id FROM orders"

@@ -159,7 +159,7 @@ def cleaner(postgres, model, keys):
             beside.append(wrk(service, 16, 20, "trickle", next(FIRSTS), PAUSE))
             left = int(
                 postgres.query(
-                    database, "SELECT count(*) FROM operations WHERE remember_until < now() AT TIME ZONE 'UTC'"
+                    database, "SELECT count(*) FROM operations WHERE retain_until < now() AT TIME ZONE 'UTC'"
                 )
             )
             print(f"{left:,} expired keys are left", flush=True)

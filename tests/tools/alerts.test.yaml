@@ -14,8 +14,8 @@ tests:
       - { series: 'up{instance="another-program"}', values: "0x1500" }
       - { series: 'orders_figures_read_timestamp_seconds{instance="a"}', values: "0+60x1500" }
       - { series: 'orders_figures_read_timestamp_seconds{instance="b"}', values: "0x1500" }
-      - { series: 'orders_stuck{instance="a",tenant="acme"}', values: "0x1500" }
-      - { series: 'orders_stuck_differences{instance="a",tenant="acme"}', values: "0x1500" }
+      - { series: 'orders_issues{instance="a",tenant="acme"}', values: "0x1500" }
+      - { series: 'orders_issues_differences{instance="a",tenant="acme"}', values: "0x1500" }
       - { series: 'orders_messages_oldest_timestamp_seconds{instance="a",tenant="acme",destination="erp"}', values: "0+60x1500" }
       - { series: 'orders_channel_last_order_timestamp_seconds{instance="a",tenant="acme",channel="web"}', values: "0+60x1500" }
       - { series: 'orders_channel_last_order_timestamp_seconds{instance="a",tenant="smoke-test"}', values: "0x1500" }
@@ -25,8 +25,8 @@ tests:
       - { series: 'orders_http_requests_total{instance="a",method="POST",route="/v1/orders",status="201"}', values: "0+60x1500" }
       - { series: 'orders_pool_connections{instance="a",state="in_use"}', values: "7x1500" }
       - { series: 'orders_pool_connections{instance="a",state="max"}', values: "8x1500" }
-      - { series: 'orders_replay_window_used_ratio_bucket{instance="a",le="0.75"}', values: "0+1x1500" }
-      - { series: 'orders_replay_window_used_ratio_count{instance="a"}', values: "0+1x1500" }
+      - { series: 'orders_response_ttl_used_ratio_bucket{instance="a",le="0.75"}', values: "0+1x1500" }
+      - { series: 'orders_response_ttl_used_ratio_count{instance="a"}', values: "0+1x1500" }
     promql_expr_test:
       - { expr: ALERTS, eval_time: 20m, exp_samples: [] }
       - { expr: ALERTS, eval_time: 25h, exp_samples: [] }
@@ -37,9 +37,9 @@ tests:
       - { series: 'orders_process_roles{instance="a",role="api"}', values: "1x1500" }
       - { series: 'orders_process_roles{instance="a",role="relay"}', values: "1x1500" }
       - { series: 'orders_figures_read_timestamp_seconds{instance="a"}', values: "0+60x1500" }
-      - { series: 'orders_stuck{instance="a",tenant="acme"}', values: "3x1500" }
-      - { series: 'orders_stuck_differences{instance="a",tenant="acme"}', values: "1x1500" }
-      - { series: 'orders_stuck_refunds{instance="a",tenant="acme"}', values: "2x1500" }
+      - { series: 'orders_issues{instance="a",tenant="acme"}', values: "3x1500" }
+      - { series: 'orders_issues_differences{instance="a",tenant="acme"}', values: "1x1500" }
+      - { series: 'orders_issues_refunds{instance="a",tenant="acme"}', values: "2x1500" }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 2h
@@ -74,14 +74,14 @@ tests:
       - { series: 'orders_process_roles{instance="a",role="api"}', values: "1x1500" }
       - { series: 'orders_process_roles{instance="a",role="relay"}', values: "1x1500" }
       - { series: 'orders_figures_read_timestamp_seconds{instance="a"}', values: "0x1500" }
-      - { series: 'orders_connection_resting_since_timestamp_seconds{instance="a",tenant="acme",destination="erp",why="misconfigured"}', values: "0x1500" }
+      - { series: 'orders_connection_circuit_open_since_timestamp_seconds{instance="a",tenant="acme",destination="erp",why="misconfigured"}', values: "0x1500" }
       - { series: 'orders_messages_waiting{instance="a",tenant="acme",destination="erp"}', values: "1x1500" }
-      - { series: 'orders_connection_resting_since_timestamp_seconds{instance="a",tenant="beta",destination="erp",why="unavailable"}', values: "0x1500" }
+      - { series: 'orders_connection_circuit_open_since_timestamp_seconds{instance="a",tenant="beta",destination="erp",why="unavailable"}', values: "0x1500" }
       - { series: 'orders_messages_waiting{instance="a",tenant="beta",destination="erp.refund"}', values: "1x1500" }
       # Nothing waits for this one.
-      - { series: 'orders_connection_resting_since_timestamp_seconds{instance="a",tenant="acme",destination="mail",why="unavailable"}', values: "0x1500" }
-      - { series: 'orders_shop_fault_since_timestamp_seconds{instance="a",tenant="acme",channel="web",way="webhook"}', values: "0x1500" }
-      - { series: 'orders_stuck{instance="a",tenant="acme"}', values: "3x1500" }
+      - { series: 'orders_connection_circuit_open_since_timestamp_seconds{instance="a",tenant="acme",destination="mail",why="unavailable"}', values: "0x1500" }
+      - { series: 'orders_shop_error_since_timestamp_seconds{instance="a",tenant="acme",channel="web",way="webhook"}', values: "0x1500" }
+      - { series: 'orders_issues{instance="a",tenant="acme"}', values: "3x1500" }
       - { series: 'orders_messages_oldest_timestamp_seconds{instance="a",tenant="acme",destination="erp"}', values: "0x1500" }
       - { series: 'orders_channel_last_order_timestamp_seconds{instance="a",tenant="acme",channel="web"}', values: "0x1500" }
       - { series: 'orders_erp_polled_timestamp_seconds{instance="a",tenant="acme"}', values: "0x1500" }
@@ -90,15 +90,15 @@ tests:
       - { series: 'orders_http_requests_total{instance="a",method="POST",route="/v1/orders",status="503"}', values: "0+60x1500" }
       - { series: 'orders_pool_connections{instance="a",state="in_use"}', values: "8x1500" }
       - { series: 'orders_pool_connections{instance="a",state="max"}', values: "8x1500" }
-      - { series: 'orders_replay_window_used_ratio_bucket{instance="a",le="0.75"}', values: "0x1500" }
-      - { series: 'orders_replay_window_used_ratio_count{instance="a"}', values: "0+1x1500" }
+      - { series: 'orders_response_ttl_used_ratio_bucket{instance="a",le="0.75"}', values: "0x1500" }
+      - { series: 'orders_response_ttl_used_ratio_count{instance="a"}', values: "0+1x1500" }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 10m
         exp_samples:
-          - { labels: '{alertname="OrdersConnectionRests"}', value: 2 }
-          - { labels: '{alertname="OrdersFaults"}', value: 1 }
-          - { labels: '{alertname="OrdersNeedAPerson"}', value: 1 }
+          - { labels: '{alertname="OrdersCircuitOpen"}', value: 2 }
+          - { labels: '{alertname="OrdersErrors"}', value: 1 }
+          - { labels: '{alertname="OrdersIssuesOpen"}', value: 1 }
           - { labels: '{alertname="OrdersPoolExhausted"}', value: 1 }
           - { labels: '{alertname="OrdersRetriedTooLate"}', value: 1 }
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -108,11 +108,11 @@ tests:
           - { labels: '{alertname="OrdersChannelSilent"}', value: 1 }
           - { labels: '{alertname="OrdersCleanerBehind"}', value: 1 }
           - { labels: '{alertname="OrdersErpNotPolled"}', value: 1 }
-          - { labels: '{alertname="OrdersConnectionRests"}', value: 2 }
-          - { labels: '{alertname="OrdersFaults"}', value: 1 }
-          - { labels: '{alertname="OrdersNeedAPerson"}', value: 1 }
+          - { labels: '{alertname="OrdersCircuitOpen"}', value: 2 }
+          - { labels: '{alertname="OrdersErrors"}', value: 1 }
+          - { labels: '{alertname="OrdersIssuesOpen"}', value: 1 }
           - { labels: '{alertname="OrdersPoolExhausted"}', value: 1 }
           - { labels: '{alertname="OrdersRetriedTooLate"}', value: 1 }
-          - { labels: '{alertname="OrdersShopFault"}', value: 1 }
+          - { labels: '{alertname="OrdersShopError"}', value: 1 }
           - { labels: '{alertname="OrdersStockStale"}', value: 1 }
           - { labels: '{alertname="OrdersWaitTooLong"}', value: 1 }

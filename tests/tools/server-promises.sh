@@ -39,7 +39,7 @@ if hello ffdhe8192 || hello P-384; then exit 1; fi
 eventually sh /root/healthy.sh
 up() { curl -s 'http://127.0.0.1:9090/api/v1/query?query=up\{job="order-service"\}' | grep -q '"1"\]'; }
 eventually up
-curl -s http://127.0.0.1:9090/api/v1/rules | grep -q OrdersConnectionRests
+curl -s http://127.0.0.1:9090/api/v1/rules | grep -q OrdersCircuitOpen
 
 # Two servers on one PostgreSQL. One is taken back and upgraded, the other keeps the version before. Meanwhile a shop sends its
 # orders through nginx, and each again to the other server: whichever server responds, it is one order.

@@ -294,7 +294,7 @@ model::token_enum! {
         /// The shop deleted a refund.
         RefundWithdrawn = "refund.withdrawn",
         /// What is missing in the order's books is to be booked: see [`bookkeeping`].
-        BookkeepingDue = "order.settled",
+        BookkeepingDue = "order.bookkeeping_due",
     }
 }
 

@@ -55,7 +55,7 @@ pub struct Ledger {
     paid_by_hand_at: Option<Timestamp>,
     reversals: Vec<ReversalEntry>,
     refunds: Vec<RefundEntry>,
-    lowered_lines: BTreeSet<String>,
+    reduced_lines: BTreeSet<String>,
     shipments: Vec<Shipment>,
     returns: Option<Returns>,
     fulfilment: Fulfilment,
@@ -106,8 +106,8 @@ impl Ledger {
     /// The `lineId`s that edits have removed or reduced after the payment. An empty text stands for
     /// an edit that has lowered only prices.
     #[must_use]
-    pub fn lowered_lines(&self) -> &BTreeSet<String> {
-        &self.lowered_lines
+    pub fn reduced_lines(&self) -> &BTreeSet<String> {
+        &self.reduced_lines
     }
 
     /// The shipments, oldest first.

@@ -148,8 +148,8 @@ pub fn add_components(components: &mut Components, schemas: &mut Schemas) {
 const WITHOUT_OPERATION: &[Code] = &[
     Code::MethodNotAllowed,
     Code::OrderWithdrawn,
-    Code::RefusedByErp,
-    Code::RefusedByMailServer,
+    Code::RejectedByErp,
+    Code::RejectedByMailServer,
     Code::Abandoned,
 ];
 

@@ -27,11 +27,11 @@ text_enum! {
         /// Waiting for the next attempt.
         Retrying = "retrying",
         /// Needs an operator.
-        Unresolved = "unresolved",
+        DeadLetter = "dead_letter",
         /// Delivered.
         Delivered = "delivered",
         /// Permanently rejected by the receiver.
-        Rejected = "refused",
+        Rejected = "rejected",
         /// Given up by an operator.
         Abandoned = "abandoned",
         /// Withdrawn by a later command.
@@ -141,7 +141,7 @@ impl MessageRow {
             State::Waiting if self.attempts == 0 => Progress::Waiting,
             State::Waiting => Progress::Retrying,
             State::Leased => Progress::Delivering,
-            State::DeadLetter => Progress::Unresolved,
+            State::DeadLetter => Progress::DeadLetter,
             State::Delivered => Progress::Delivered,
             State::Rejected => Progress::Rejected,
             State::Abandoned => Progress::Abandoned,

@@ -12,7 +12,7 @@ text_enum! {
         /// The destination already had the message.
         AlreadyThere = "already_there",
         /// [`Failure::Rejected`].
-        Rejected = "refused",
+        Rejected = "rejected",
         /// [`Failure::Conflict`].
         Conflict = "conflict",
         /// [`Failure::NotDelivered`], [`Failure::Crashed`] and [`Failure::NoDestination`].

@@ -51,13 +51,13 @@ pub fn next(
         Rank::Continuation => after_export,
     };
 
-    let is_taken = order_sequences::last_state_number.ge(lowest);
-    let next = case_when(is_taken, order_sequences::last_state_number + 1_i64).otherwise(lowest);
+    let is_taken = order_sequences::last_sequence.ge(lowest);
+    let next = case_when(is_taken, order_sequences::last_sequence + 1_i64).otherwise(lowest);
 
     Ok(
         on_db!(db, conn => diesel::update(order_sequences::table.find((tenant_id, &order.order_id)))
-        .set(order_sequences::last_state_number.eq(next))
-        .returning(order_sequences::last_state_number)
+        .set(order_sequences::last_sequence.eq(next))
+        .returning(order_sequences::last_sequence)
         .get_result(conn))?,
     )
 }

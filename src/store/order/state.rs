@@ -91,8 +91,8 @@ pub fn save_state(
 ) -> Result<(), DbError> {
     let given_up_at =
         (ledger.state() == OrderState::Abandoned).then(|| row.given_up_at.unwrap_or(now));
-    let lowered_lines = (!ledger.lowered_lines().is_empty())
-        .then(|| serde_json::json!(ledger.lowered_lines()).to_string());
+    let reduced_lines = (!ledger.reduced_lines().is_empty())
+        .then(|| serde_json::json!(ledger.reduced_lines()).to_string());
     let values = (
         orders::status.eq(Status::from(ledger.state())),
         orders::cancelled_by.eq(ledger.state().cancelled_by().map(CancelledBy::as_str)),
@@ -106,7 +106,7 @@ pub fn save_state(
         orders::returned.eq(ledger
             .returns()
             .map(|returns| returns.to_json().to_string())),
-        orders::lowered_lines.eq(lowered_lines),
+        orders::reduced_lines.eq(reduced_lines),
         orders::accepted_unpaid.eq(ledger.accepted_unpaid().map(|amount| amount.to_string())),
         debts::Columns::of(ledger),
         orders::version.eq(row.version + 1),

@@ -20,7 +20,8 @@ use crate::{json, on_db};
 /// The pending lines of the tenant `$1`, except those of the order `$2`. `$3` is the time of the
 /// oldest figure in question.
 ///
-/// The first part has the orders whose goods have yet to reach the ERP: queued, parked or rejected.
+/// The first part has the orders whose goods have yet to reach the ERP: queued, dead letter or
+/// rejected.
 /// The second has those that reached it after a SKU's figure was read: by their export, by a
 /// reopening, or by an operator's hand. Each condition repeats the predicate of a partial index,
 /// and `CROSS JOIN` keeps SQLite from starting with a large table.
@@ -52,11 +53,11 @@ const LINES: &str = "\
         (p.completed_at >= s.read_at AND p.completed_at >= $3) \
         OR EXISTS (SELECT 1 FROM operations AS r WHERE r.tenant_id = $1 AND r.order_id = o.order_id \
             AND r.command = 'orders.reopen' AND r.completed_at >= s.read_at AND r.completed_at >= $3) \
-        OR EXISTS (SELECT 1 FROM interventions AS i WHERE i.tenant_id = $1 \
+        OR EXISTS (SELECT 1 FROM audit_log AS i WHERE i.tenant_id = $1 \
             AND i.target_operation_id = o.operation_id AND i.created_at >= s.read_at AND i.created_at >= $3))";
 
 /// The amendments that need an operator. The ERP has their orders, so only what they add is pending.
-const PARKED_AMENDMENTS: &str = "\
+const DEAD_LETTER_AMENDMENTS: &str = "\
     SELECT m.payload FROM operations AS p CROSS JOIN outbox AS m \
     WHERE p.tenant_id = $1 AND p.status = 'unresolved' AND m.tenant_id = p.tenant_id \
     AND m.operation_id = p.operation_id AND m.kind = 'order.amended' AND m.order_id <> $2";
@@ -90,12 +91,12 @@ fn load(
         .load(conn))?)
 }
 
-fn added_by_parked_amendments(
+fn added_by_dead_letter_amendments(
     db: &mut Db,
     tenant_id: &TenantId,
     except: Option<&OrderId>,
 ) -> Result<Vec<OrderLine>, DbError> {
-    let amendments: Vec<Amendment> = on_db!(db, conn => sql_query(PARKED_AMENDMENTS)
+    let amendments: Vec<Amendment> = on_db!(db, conn => sql_query(DEAD_LETTER_AMENDMENTS)
         .bind::<Text, _>(tenant_id)
         .bind::<Text, _>(except.map_or("", OrderId::as_str))
         .load(conn))?;
@@ -127,7 +128,7 @@ pub(super) fn lines(
     tenant_id: &TenantId,
     since: db::Timestamp,
 ) -> Result<Vec<OrderLine>, DbError> {
-    let mut lines = added_by_parked_amendments(db, tenant_id, None)?;
+    let mut lines = added_by_dead_letter_amendments(db, tenant_id, None)?;
     for line in load(db, tenant_id, since, None)? {
         lines.push(order::read(&line.document)?);
     }
@@ -155,7 +156,7 @@ pub(super) fn sums(
         })?;
         add(sku, qty.into());
     }
-    for line in added_by_parked_amendments(db, tenant_id, except)? {
+    for line in added_by_dead_letter_amendments(db, tenant_id, except)? {
         add(line.sku, line.qty.into());
     }
     Ok(sums)

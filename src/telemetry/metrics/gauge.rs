@@ -51,19 +51,19 @@ gauges! {
         "Creation time of the oldest pending outbox message.",
         ["tenant", "destination"], i64::min;
     /// The number of issues.
-    STUCK = "orders_stuck",
+    ISSUES = "orders_issues",
         "Issues that need an operator's attention, as listed by GET /v1/issues.",
         ["tenant"], i64::saturating_add;
     /// The time of the oldest issue.
-    STUCK_SINCE = "orders_stuck_since_timestamp_seconds",
+    ISSUES_OLDEST = "orders_issues_oldest_timestamp_seconds",
         "Since when the oldest issue has needed attention.",
         ["tenant"], i64::min;
     /// Issues about refunds, which are less urgent.
-    STUCK_REFUNDS = "orders_stuck_refunds",
+    ISSUES_REFUNDS = "orders_issues_refunds",
         "Issues that concern refunds.",
         ["tenant"], i64::saturating_add;
     /// Issues about differences, which have an alert of their own.
-    STUCK_DIFFERENCES = "orders_stuck_differences",
+    ISSUES_DIFFERENCES = "orders_issues_differences",
         "Issues that concern amounts or quantities which differ in the ERP.",
         ["tenant"], i64::saturating_add;
     /// The results of the comparison with the ERP.
@@ -75,11 +75,11 @@ gauges! {
         "Money owed to customers or to the shop, in the currency's minor unit.",
         ["tenant", "currency", "to"], i64::saturating_add;
     /// Connections whose circuit is open.
-    CIRCUIT_OPEN = "orders_connection_resting_since_timestamp_seconds",
+    CIRCUIT_OPEN = "orders_connection_circuit_open_since_timestamp_seconds",
         "Since when a connection's circuit is open; absent while it is healthy. why is the outcome of its last attempt.",
         ["tenant", "destination", "why"], i64::min;
     /// Shops whose webhooks or polls fail.
-    SHOP_ERROR = "orders_shop_fault_since_timestamp_seconds",
+    SHOP_ERROR = "orders_shop_error_since_timestamp_seconds",
         "Since when a shop's webhooks or polls have been failing; absent while they are healthy.",
         ["tenant", "channel", "way"], i64::min;
     /// The progress of ERP sync.

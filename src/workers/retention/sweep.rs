@@ -24,7 +24,7 @@ crate::token_enum! {
         /// After the response TTL: deletes the stored response body. The key stays used.
         Bodies = "bodies",
         /// Deletes webhook events some time after they were processed.
-        Deliveries = "deliveries",
+        WebhookEvents = "webhook_events",
     }
 }
 
@@ -32,8 +32,8 @@ impl SweepStep {
     fn next(self) -> Option<SweepStep> {
         match self {
             SweepStep::Keys => Some(SweepStep::Bodies),
-            SweepStep::Bodies => Some(SweepStep::Deliveries),
-            SweepStep::Deliveries => None,
+            SweepStep::Bodies => Some(SweepStep::WebhookEvents),
+            SweepStep::WebhookEvents => None,
         }
     }
 }
@@ -111,7 +111,7 @@ impl Sweep {
         let rows = db.transaction(LOCK_WAIT, |db| match step {
             SweepStep::Keys => forget_keys(db, &tenant_id, self.now, self.limit),
             SweepStep::Bodies => drop_bodies(db, &tenant_id, self.now, self.limit),
-            SweepStep::Deliveries => inbox::purge(db, &tenant_id, self.now, rows(self.limit)),
+            SweepStep::WebhookEvents => inbox::purge(db, &tenant_id, self.now, rows(self.limit)),
         })?;
         // A short batch does not end the step: a few locked rows must not postpone all the others.
         let next = if rows > 0 { Some(step) } else { step.next() };
@@ -136,7 +136,7 @@ const LOCK_WAIT: Duration = Duration::from_millis(200);
 fn keys_due<'a>(tenant_id: &'a TenantId, now: Timestamp) -> _ {
     operations::table
         .filter(operations::tenant_id.eq(tenant_id))
-        .filter(operations::remember_until.le(now))
+        .filter(operations::retain_until.le(now))
 }
 
 /// A tenant's operations past the response TTL whose response body is still stored.
@@ -145,7 +145,7 @@ fn keys_due<'a>(tenant_id: &'a TenantId, now: Timestamp) -> _ {
 fn bodies_due<'a>(tenant_id: &'a TenantId, now: Timestamp) -> _ {
     operations::table
         .filter(operations::tenant_id.eq(tenant_id))
-        .filter(operations::reply_body.is_not_null())
+        .filter(operations::response_body.is_not_null())
         .filter(operations::replay_until.le(now))
 }
 
@@ -162,7 +162,9 @@ fn first_step(
     Ok(match due {
         (true, _) => Some(SweepStep::Keys),
         (_, true) => Some(SweepStep::Bodies),
-        (false, false) => inbox::has_expired(db, tenant_id, now)?.then_some(SweepStep::Deliveries),
+        (false, false) => {
+            inbox::has_expired(db, tenant_id, now)?.then_some(SweepStep::WebhookEvents)
+        }
     })
 }
 
@@ -178,7 +180,7 @@ fn forget_keys(
     limit: usize,
 ) -> Result<usize, DbError> {
     let due = keys_due(tenant_id, now)
-        .order(operations::remember_until)
+        .order(operations::retain_until)
         .limit(rows(limit))
         .select((
             operations::client_id,
@@ -221,7 +223,7 @@ fn drop_bodies(
     Ok(on_db!(db, conn => diesel::update(operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(operations::operation_id.eq_any(&found)))
-        .set((operations::reply_body.eq(&nothing), operations::field_digests.eq(&nothing)))
+        .set((operations::response_body.eq(&nothing), operations::field_digests.eq(&nothing)))
         .execute(conn))?)
 }
 
@@ -239,7 +241,7 @@ pub struct Due {
     /// Response bodies, excluding those of these keys.
     pub bodies: i64,
     /// Webhook events.
-    pub deliveries: i64,
+    pub webhook_events: i64,
 }
 
 /// Counts what is due now, for each tenant that has any. Read-only; scans every due index entry.
@@ -251,16 +253,16 @@ pub fn due(db: &mut Db) -> Result<Vec<Due>, DbError> {
             let keys =
                 on_db!(&mut *db, conn => keys_due(&tenant_id, now).count().get_result(conn))?;
             let bodies = on_db!(&mut *db, conn => bodies_due(&tenant_id, now)
-                .filter(operations::remember_until.gt(now))
+                .filter(operations::retain_until.gt(now))
                 .count()
                 .get_result(conn))?;
-            let deliveries = inbox::count_expired(db, &tenant_id, now)?;
-            if (keys, bodies, deliveries) != (0, 0, 0) {
+            let webhook_events = inbox::count_expired(db, &tenant_id, now)?;
+            if (keys, bodies, webhook_events) != (0, 0, 0) {
                 due.push(Due {
                     tenant_id,
                     keys,
                     bodies,
-                    deliveries,
+                    webhook_events,
                 });
             }
         }

@@ -47,7 +47,7 @@ const PARTIAL_EFFECTS: [(&str, &str); 11] = [
     ),
     (
         "results that say an order was made which is not there",
-        "operations p WHERE p.command = 'orders.create' AND p.reply_status = 201 AND NOT EXISTS \
+        "operations p WHERE p.command = 'orders.create' AND p.response_status = 201 AND NOT EXISTS \
          (SELECT 1 FROM orders o WHERE o.tenant_id = p.tenant_id AND o.order_id = p.order_id)",
     ),
     (
@@ -79,8 +79,8 @@ pub fn count(database: &Database, from: &str) -> i64 {
 /// Each intent has a claim whose stored response is the one received, and there is no other claim.
 pub fn claims_are_the_intents(database: &Database, completed: &[&Entry], findings: &mut Findings) {
     let rows = database.rows(&format!(
-        "SELECT c.command AS command, c.idempotency_key AS name, p.reply_status AS status, p.reply_body AS body, \
-         p.reply_location AS location FROM claims c LEFT JOIN operations p \
+        "SELECT c.command AS command, c.idempotency_key AS name, p.response_status AS status, p.response_body AS body, \
+         p.response_location AS location FROM claims c LEFT JOIN operations p \
          ON p.tenant_id = c.tenant_id AND p.operation_id = c.operation_id WHERE c.{}",
         journalled()
     ));

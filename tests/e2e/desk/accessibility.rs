@@ -26,7 +26,7 @@ fn every_page_is_accessible() {
         shop.post("/v1/payments", "p", &payment).await.expect(201);
         support::checks::check(&world, order_id, "INV/2027/00001", "9");
         let address = format!("{order}/address");
-        let messages = world.rows("SELECT message_id FROM outbox WHERE state = 'refused'");
+        let messages = world.rows("SELECT message_id FROM outbox WHERE state = 'rejected'");
         let message_id = messages[0]["message_id"].as_str().expect("an id");
         let message = format!("/desk/messages/{message_id}");
         let pages = [

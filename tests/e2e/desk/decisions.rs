@@ -35,7 +35,7 @@ async fn order_of(shop: &Caller, number: &str, name: &str, email: &str) {
 }
 
 pub fn decisions(world: &World) -> Vec<Value> {
-    world.rows("SELECT client_id, decision, reason FROM interventions WHERE target_operation_id <> 'security' ORDER BY created_at")
+    world.rows("SELECT client_id, decision, reason FROM audit_log WHERE target_operation_id <> 'security' ORDER BY created_at")
 }
 
 #[test]

@@ -148,7 +148,7 @@ fn an_unsafe_retry_cannot_be_made_by_accident() {
             browser.tick("I have checked the ERP").await;
             browser.click("Send again").await;
             assert_eq!(browser.run(missing).await, json!(["reason"]));
-            assert_eq!(world.count("interventions WHERE target_operation_id <> 'security'"), 0);
+            assert_eq!(world.count("audit_log WHERE target_operation_id <> 'security'"), 0);
 
             browser.fill("Reason for retrying", "Not in the list of sales.").await;
             browser.click("Send again").await;
@@ -257,7 +257,7 @@ fn a_read_only_key_can_repair_nothing() {
         })
         .await;
         assert_eq!(
-            world.count("interventions WHERE target_operation_id <> 'security'"),
+            world.count("audit_log WHERE target_operation_id <> 'security'"),
             0
         );
     });

@@ -96,11 +96,11 @@ on_both_databases! {
             tenant.odoo.database.execute(&format!("DROP FUNCTION crash CASCADE; SELECT setval('{table}_id_seq', {id}, false)"));
 
             // The next order is faster than the retry.
-            world.database().execute("UPDATE outbox SET state = 'parked' WHERE state = 'waiting'");
+            world.database().execute("UPDATE outbox SET state = 'dead_letter' WHERE state = 'waiting'");
             buy_pay_and_refund(&tenant, &next).await;
             tenant.relay.drain(&world).await;
             assert_eq!(tenant.odoo.database.count(&format!("{table} WHERE id = {id}")), 1);
-            world.database().execute("UPDATE outbox SET state = 'waiting' WHERE state = 'parked'");
+            world.database().execute("UPDATE outbox SET state = 'waiting' WHERE state = 'dead_letter'");
             tenant.deliver().await;
             let mut books = tenant.books();
             for lines in &mut books {

@@ -125,7 +125,7 @@ on_postgres! {
         tenant.order("no-cup", no_cup).await;
         tenant.order("undeclared", bundles("undeclared", "UNDECLARED", 1, [0, 60, 40])).await;
         tenant.relay.drain(&world).await;
-        let rejected = |text: &str| world.count(&format!("attempts WHERE outcome = 'refused' AND detail LIKE '%{text}%'"));
+        let rejected = |text: &str| world.count(&format!("attempts WHERE outcome = 'rejected' AND detail LIKE '%{text}%'"));
         assert_eq!(["has 3 of%MUG-01%kit 2", "has 0 of%CUP%kit 1", "--box-sku UNDECLARED"].map(rejected), [1; 3]);
         assert_eq!(tenant.to_ship(), "");
 
@@ -143,7 +143,7 @@ on_postgres! {
         for text in ["have it taken out", "have it repacked"] {
             assert_eq!((rejected(text) > 0, tenant.odoo.database.count(&format!("stock_picking WHERE note LIKE '%{text}%'"))), (true, 1), "{text}");
         }
-        assert_eq!(world.count("outbox WHERE state = 'parked' AND kind = 'refund.created'"), 1);
+        assert_eq!(world.count("outbox WHERE state = 'dead_letter' AND kind = 'refund.created'"), 1);
     }
 
     async fn a_paid_order_of_a_new_customer_takes_14_requests(world: World) {

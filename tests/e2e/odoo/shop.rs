@@ -489,7 +489,7 @@ impl<'a> Shop<'a> {
         let attempts = self.world.rows("SELECT detail FROM attempts");
         assert_eq!(
             self.world
-                .count("outbox WHERE state IN ('waiting', 'parked')"),
+                .count("outbox WHERE state IN ('waiting', 'dead_letter')"),
             0,
             "{attempts:?}"
         );

@@ -214,7 +214,7 @@ impl<'a> Tenant<'a> {
         let poller = Rc::clone(&self.poller.borrow());
         poller.run_once().await.expect("the database works");
         self.world
-            .rows("SELECT poll_fault FROM connections WHERE kind = 'odoo'")[0]["poll_fault"]
+            .rows("SELECT poll_error FROM connections WHERE kind = 'odoo'")[0]["poll_error"]
             .as_str()
             .map(str::to_owned)
     }

@@ -9,7 +9,7 @@ use support::process;
 use support::relay::{make_due, operation, outcomes};
 use support::world::{World, on_both_databases};
 
-const PAUSED: &str = "SELECT pause_reason IS NOT NULL AS paused, (SELECT sum(spent) FROM outbox) AS spent FROM connections";
+const PAUSED: &str = "SELECT pause_reason IS NOT NULL AS paused, (SELECT sum(counted_attempts) FROM outbox) AS counted_attempts FROM connections";
 
 on_both_databases! {
     async fn orders_wait_until_a_wrong_key_is_corrected(world: World) {
@@ -26,7 +26,7 @@ on_both_databases! {
         assert!(!seen.is_empty() && seen.iter().all(|outcome| outcome == "misconfigured"), "{seen:?}");
         let paused = world.rows(PAUSED).remove(0);
         assert!(paused["paused"] == true || paused["paused"] == 1, "{paused}");
-        assert_eq!((&paused["spent"], tryton.count("sale_sale")), (&json!(0), 0));
+        assert_eq!((&paused["counted_attempts"], tryton.count("sale_sale")), (&json!(0), 0));
 
         // The relay was started anew with the right key; nobody did anything else.
         let right = relay(&world, &tryton, &[("ORDERS_RETRY_ATTEMPTS", "1")]);

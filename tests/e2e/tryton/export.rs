@@ -54,9 +54,9 @@ async fn is_rejected(world: &World, tryton: &Tryton, relay: &ManualRelay, order:
     let rejected = operation(&shop, &operation_id).await;
     assert_eq!(
         (&rejected["status"], &rejected["error"]),
-        (&json!("failed"), &json!("RefusedByErp"))
+        (&json!("failed"), &json!("RejectedByErp"))
     );
-    assert_eq!(outcomes(&rejected), ["refused"]);
+    assert_eq!(outcomes(&rejected), ["rejected"]);
     assert_eq!(
         support::relay::order(&shop, &order_id).await["status"],
         "rejected"

@@ -121,7 +121,7 @@ on_both_databases! {
         pay(&order_id, "cod", "a").await;
         pay(&order_id, "wrong", "b").await;
         assert_eq!((tryton.count("account_payment"), tryton.count("ir_note")), (2, 1));
-        assert_eq!((world.count("outbox WHERE state = 'parked'"), world.count("connections WHERE failures > 0")), (1, 0));
+        assert_eq!((world.count("outbox WHERE state = 'dead_letter'"), world.count("connections WHERE failures > 0")), (1, 0));
 
         let (order_id, _) = create(&shop, &order("3")).await;
         world.database().execute("UPDATE connections SET restored_at = created_at");

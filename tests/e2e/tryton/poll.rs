@@ -16,7 +16,7 @@ async fn poll(world: &World, tryton: &Tryton) -> Vec<Value> {
     let operations = world.count("operations");
     poll_erps(world, &config).await;
     assert_eq!(world.count("operations"), operations);
-    assert_eq!(column(world, "poll_fault", "connections"), [Value::Null]);
+    assert_eq!(column(world, "poll_error", "connections"), [Value::Null]);
     let brief = |document: &Value| {
         let one: Value = serde_json::from_str(document.as_str().expect("text")).expect("JSON");
         json!([
@@ -85,7 +85,7 @@ on_both_databases! {
         tryton.resume();
         create(&shop(&world, &tryton, Target::Confirmed), &order("1")).await;
         poll_erps(&world, &config(&world, tryton.bearer(), &[])).await;
-        let fault = column(&world, "poll_fault", "connections")[0].to_string();
+        let fault = column(&world, "poll_error", "connections")[0].to_string();
         assert!(fault.contains("may not read stock.package; add the group Stock"), "{fault}");
         relay(&world, &tryton, &[]).step().await;
         assert_eq!(column(&world, "status", "orders"), ["confirmed"]);

@@ -190,7 +190,7 @@ impl Walk {
         );
 
         // The TTL starts only when the operation is final, so complete it.
-        let end = "status = 'succeeded', completed_at = created_at, replay_until = created_at, remember_until = '2100-01-01 00:00:00'";
+        let end = "status = 'succeeded', completed_at = created_at, replay_until = created_at, retain_until = '2100-01-01 00:00:00'";
         database.execute(&format!(
             "UPDATE operations SET {end} WHERE {the_claim} AND completed_at IS NULL"
         ));

@@ -16,7 +16,7 @@ use support::world::{CLIENT, TENANT, World, on_either_database};
 const LIMIT: Duration = Duration::from_mins(3);
 
 /// Takes every final operation back on its way, as if an ERP were still being asked.
-const UNDONE: &str = "UPDATE operations SET status = 'processing', completed_at = NULL, replay_until = NULL, remember_until = NULL";
+const UNDONE: &str = "UPDATE operations SET status = 'processing', completed_at = NULL, replay_until = NULL, retain_until = NULL";
 
 /// Makes an order and returns its operation's path.
 async fn operation(caller: &Caller, key: &str) -> String {
@@ -128,7 +128,7 @@ on_either_database! {
         assert_eq!(list(&shop, "status=failed").await, [rejected]);
         assert_eq!(list(&shop, "status=unresolved").await, Vec::<String>::new());
         world.database().execute(&format!(
-            "UPDATE operations SET status = 'unresolved', completed_at = NULL, replay_until = NULL, remember_until = NULL \
+            "UPDATE operations SET status = 'unresolved', completed_at = NULL, replay_until = NULL, retain_until = NULL \
              WHERE operation_id = '{}'",
             made[4].rsplit('/').next().expect("a path has an end")
         ));

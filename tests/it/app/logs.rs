@@ -60,7 +60,7 @@ on_either_database! {
             ("one", &order, 201, "executed"),
             ("one", &order, 201, "replayed"),
             ("one", &invalid, 409, "conflict"),
-            ("two", &invalid, 400, "refused"),
+            ("two", &invalid, 400, "rejected"),
             ("not a key", &order, 400, "-"),
         ];
         for (number, (key, body, status, _)) in (1..).zip(cases) {
@@ -91,11 +91,11 @@ on_either_database! {
             assert!(line_of(number).contains(&expected), "{expected}\n{}", line_of(number));
         }
         assert!(line_of(2).contains("operation=op_"), "{}", line_of(2));
-        assert!(line_of(6).contains("outcome=fault status=500"), "{}", line_of(6));
+        assert!(line_of(6).contains("outcome=error status=500"), "{}", line_of(6));
         assert!(line_of(7).contains("tenant=- client=-") && line_of(7).contains("status=401"), "{}", line_of(7));
         assert!(line_of(8).contains("status=404") && line_of(8).contains("route=none"), "{}", line_of(8));
         // The failure itself is told once, where its trace is known.
-        let told = log.lines().filter(|line| line.contains("order_service::fault") && line.contains(&trace(6).1)).count();
+        let told = log.lines().filter(|line| line.contains("order_service::error") && line.contains(&trace(6).1)).count();
         assert_eq!(told, 1, "{log}");
         for private in PRIVATE.iter().copied().chain([secret.as_str()]) {
             assert!(!log.contains(private), "{private}: {log}");
@@ -134,7 +134,7 @@ on_either_database! {
         }
         let metrics = Caller::new(world.metrics_address().expect("the setting asked for them"), None);
         let page = metrics.get("/metrics").await.expect(200).text();
-        for (outcome, count) in [("executed", 1), ("replayed", 3), ("conflict", 1), ("refused", 1)] {
+        for (outcome, count) in [("executed", 1), ("replayed", 3), ("conflict", 1), ("rejected", 1)] {
             let line = format!("orders_commands_total{{command=\"orders.create\",outcome=\"{outcome}\"}} {count}");
             assert!(page.lines().any(|found| found == line), "{line}\n{page}");
         }

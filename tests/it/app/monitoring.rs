@@ -42,8 +42,8 @@ on_either_database! {
         let shop = shop_with(&world, &erp, "lookup");
         create(&shop, "1").await;
         assert_eq!(relay.step().await, 1);
-        let resting = r#"orders_connection_resting_since_timestamp_seconds{destination="erp",tenant="acme",why="misconfigured"}"#;
-        assert_eq!(value(&page(&world), resting), None);
+        let circuit_open = r#"orders_connection_circuit_open_since_timestamp_seconds{destination="erp",tenant="acme",why="misconfigured"}"#;
+        assert_eq!(value(&page(&world), circuit_open), None);
 
         erp.verify("whsec_c29tZWJvZHkgaGFzIGNoYW5nZWQgdGhlIGtleQ==");
         create(&shop, "2").await;
@@ -59,14 +59,14 @@ on_either_database! {
         .await;
         let now = retention::now(world.database());
         let recent = now - 60..=now;
-        assert!(value(&page, resting).is_some_and(|since| recent.contains(&since)), "{page}");
-        assert!(files::expression("OrdersConnectionRests").contains("orders_connection_resting_since_timestamp_seconds"));
+        assert!(value(&page, circuit_open).is_some_and(|since| recent.contains(&since)), "{page}");
+        assert!(files::expression("OrdersCircuitOpen").contains("orders_connection_circuit_open_since_timestamp_seconds"));
         let place = r#"{destination="erp",tenant="acme"}"#;
         assert_eq!(value(&page, &format!("orders_messages_waiting{place}")), Some(1));
         for series in [format!("orders_messages_oldest_timestamp_seconds{place}"), r#"orders_channel_last_order_timestamp_seconds{channel="web",tenant="acme"}"#.to_owned()] {
             assert!(value(&page, &series).is_some_and(|at| recent.contains(&at)), "{series}\n{page}");
         }
-        assert_eq!(value(&page, r#"orders_stuck{tenant="acme"}"#), Some(0));
+        assert_eq!(value(&page, r#"orders_issues{tenant="acme"}"#), Some(0));
         assert!(value(&page, "orders_cleaner_oldest_due_timestamp_seconds").is_some_and(|due| due > now), "{page}");
     }
 
@@ -85,33 +85,33 @@ on_either_database! {
         let (order_id, _) = create(&shop, "1").await;
         assert_eq!(relay.step().await, 1);
         let counted = page(&world);
-        assert_eq!(value(&counted, r#"orders_stuck{tenant="acme"}"#), Some(1));
-        let since = value(&counted, r#"orders_stuck_since_timestamp_seconds{tenant="acme"}"#).expect("it waits");
+        assert_eq!(value(&counted, r#"orders_issues{tenant="acme"}"#), Some(1));
+        let since = value(&counted, r#"orders_issues_oldest_timestamp_seconds{tenant="acme"}"#).expect("it waits");
         assert!((retention::now(world.database()) - 60..).contains(&since), "{counted}");
         world.database().execute(&format!("UPDATE orders SET given_up_at = created_at WHERE order_id = '{order_id}'"));
-        assert_eq!(value(&page(&world), r#"orders_stuck{tenant="acme"}"#), Some(0));
+        assert_eq!(value(&page(&world), r#"orders_issues{tenant="acme"}"#), Some(0));
     }
 
     async fn the_api_reports_why_a_connection_is_unavailable(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_RETRY_CAP", "1h")]));
         let shop = shop_with(&world, &erp, "lookup");
-        let missing = |destination| json!({"destination": destination, "kind": null, "state": "missing", "restingSince": null, "reason": null, "nextAttemptAt": null});
+        let missing = |destination| json!({"destination": destination, "kind": null, "state": "missing", "circuitOpenSince": null, "reason": null, "nextAttemptAt": null});
         let other = world.caller("other", "desk", &["operations:read"]);
         assert_eq!(other.get("/v1/connections").await.expect(200).json(), json!({"connections": [missing("erp"), missing("mail")], "shops": []}));
-        let working = json!({"destination": "erp", "kind": "webhook", "state": "working", "restingSince": null, "reason": null, "nextAttemptAt": null});
-        assert_eq!(shop.get("/v1/connections").await.expect(200).json(), json!({"connections": [working, missing("mail")], "shops": []}));
+        let healthy = json!({"destination": "erp", "kind": "webhook", "state": "healthy", "circuitOpenSince": null, "reason": null, "nextAttemptAt": null});
+        assert_eq!(shop.get("/v1/connections").await.expect(200).json(), json!({"connections": [healthy, missing("mail")], "shops": []}));
 
         erp.script(&[Step::Status(401)]);
         let (_, operation_id) = create(&shop, "1").await;
         assert_eq!(relay.step().await, 1);
         let mut found = shop.get("/v1/connections").await.expect(200).json();
         let waiting = operation(&shop, &operation_id).await;
-        let (since, next) = (found["connections"][0]["restingSince"].take(), found["connections"][0]["nextAttemptAt"].take());
+        let (since, next) = (found["connections"][0]["circuitOpenSince"].take(), found["connections"][0]["nextAttemptAt"].take());
         assert_eq!((&since, &next), (&waiting["erp"]["attempts"][0]["endedAt"], &waiting["erp"]["nextAttemptAt"]));
         let reason = &waiting["erp"]["attempts"][0]["detail"];
         assert!(reason.as_str().is_some_and(|reason| reason.contains("401")), "{reason}");
-        let resting = json!({"destination": "erp", "kind": "webhook", "state": "resting", "restingSince": null, "reason": reason, "nextAttemptAt": null});
-        assert_eq!(found, json!({"connections": [resting, missing("mail")], "shops": []}));
+        let circuit_open = json!({"destination": "erp", "kind": "webhook", "state": "circuit_open", "circuitOpenSince": null, "reason": reason, "nextAttemptAt": null});
+        assert_eq!(found, json!({"connections": [circuit_open, missing("mail")], "shops": []}));
         world.shop().get("/v1/connections").await.expect(403);
     }
 
@@ -129,9 +129,9 @@ on_either_database! {
         let (_, log) = relay.terminate();
         let told: Vec<&str> = log.lines().filter(|line| line.contains("order_service::connection]")).collect();
         let [opened, closed] = told[..] else { panic!("{log}") };
-        assert!(opened.contains("WARN") && opened.contains("tenant=acme destination=erp state=resting until="), "{opened}");
+        assert!(opened.contains("WARN") && opened.contains("tenant=acme destination=erp state=circuit_open until="), "{opened}");
         assert!(opened.contains("reason=\"") && opened.contains("401"), "{opened}");
-        assert!(closed.contains("tenant=acme destination=erp state=working resting_since="), "{closed}");
+        assert!(closed.contains("tenant=acme destination=erp state=healthy circuit_open_since="), "{closed}");
     }
 
     async fn a_fixed_connection_is_healthy_after_a_delivery(world: World) {
@@ -141,7 +141,7 @@ on_either_database! {
         create(&shop, "1").await;
         assert_eq!(relay.step().await, 1);
         relay::connect(&world, TENANT, &erp, "lookup");
-        let row = "SELECT paused_until IS NULL AS tries, resting_since IS NULL AS well, pause_outcome FROM connections";
+        let row = "SELECT paused_until IS NULL AS tries, circuit_open_since IS NULL AS well, pause_outcome FROM connections";
         let changed = &world.rows(row)[0];
         assert_eq!((is(&changed["tries"]), is(&changed["well"])), (true, false), "{changed}");
         assert_eq!(relay.step().await, 1);
@@ -159,7 +159,7 @@ on_either_database! {
         rejected().await;
         let metrics = Caller::new(world.metrics_address().expect("the setting asked for them"), None);
         let page = metrics.get("/metrics").await.expect(200).text();
-        let of = |share| value(&page, &format!("orders_replay_window_used_ratio_bucket{{le=\"{share}\"}}"));
+        let of = |share| value(&page, &format!("orders_response_ttl_used_ratio_bucket{{le=\"{share}\"}}"));
         assert_eq!((of("0.75"), of("0.9")), (Some(0), Some(1)), "{page}");
     }
 

@@ -415,12 +415,12 @@ on_both_databases! {
     async fn last_use_of_a_key_is_stored_in_the_background(world: World) {
         let (used, _unused) = (world.shop(), world.shop());
         used.get("/v1/orders").await.expect(200);
-        let stored = || world.rows("SELECT count(last_used_on) AS known FROM api_keys")[0]["known"].clone();
+        let stored = || world.rows("SELECT count(last_used_at) AS known FROM api_keys")[0]["known"].clone();
         assert_eq!(stored(), 0, "no request waits for it");
         // A stop writes what is not written yet.
         world.restart(&[]).await;
         assert_eq!(stored(), 1);
-        let last_use = || world.rows("SELECT max(last_used_on) AS latest FROM api_keys");
+        let last_use = || world.rows("SELECT max(last_used_at) AS latest FROM api_keys");
         let first_use = last_use();
         world.anonymous().with_api_key(used.api_key().map(str::to_owned)).get("/v1/orders").await.expect(200);
         world.restart(&[]).await;

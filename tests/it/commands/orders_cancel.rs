@@ -83,7 +83,7 @@ on_both_databases! {
         let shop = world.shop();
         let (path, create) = order(&shop, "one").await;
         world.database().execute(
-            "UPDATE operations SET status = 'processing', completed_at = NULL, replay_until = NULL, remember_until = NULL",
+            "UPDATE operations SET status = 'processing', completed_at = NULL, replay_until = NULL, retain_until = NULL",
         );
         let pending = shop.get(&create).await.expect(200);
         assert!(pending.header("retry-after").is_some());

@@ -32,7 +32,7 @@ async fn unresolved(
     let waits = operation(&shop, &operation_id).await;
     assert_eq!(
         (&waits["status"], &waits["erp"]["state"]),
-        (&json!("unresolved"), &json!("unresolved"))
+        (&json!("unresolved"), &json!("dead_letter"))
     );
     assert_eq!(
         (&waits["completedAt"], &waits["expiresAt"]),
@@ -60,7 +60,7 @@ on_both_databases! {
         let done = operation(&shop, &operation_id).await;
         assert_eq!((&done["status"], outcomes(&done)), (&json!("succeeded"), vec!["unknown".into(), "delivered".into()]));
         assert_eq!(order(&shop, &order_id).await["status"], "confirmed");
-        let audit = world.rows("SELECT client_id, decision, target_operation_id FROM interventions");
+        let audit = world.rows("SELECT client_id, decision, target_operation_id FROM audit_log");
         assert_eq!(audit, [json!({"client_id": "shop", "decision": "retry", "target_operation_id": operation_id})]);
     }
 
@@ -90,7 +90,7 @@ on_both_databases! {
         let done = operation(&shop, &operation_id).await;
         assert_eq!((&done["status"], &done["error"]), (&json!("failed"), &json!("Abandoned")));
         assert_eq!(order(&shop, &order_id).await["status"], "rejected");
-        assert_eq!(world.rows("SELECT reason FROM interventions")[0]["reason"], "ordered by telephone");
+        assert_eq!(world.rows("SELECT reason FROM audit_log")[0]["reason"], "ordered by telephone");
     }
 
     async fn resolving_requires_the_manage_scope(world: World) {
@@ -101,6 +101,6 @@ on_both_databases! {
         let other_tenant = world.caller("other", "desk", &["operations:manage"]);
         let hidden = decide(&other_tenant, &operation_id, "retry", "r", &json!({})).await.expect(404);
         assert_eq!(hidden.error(), "OperationNotFound");
-        assert_eq!(world.count("interventions"), 0);
+        assert_eq!(world.count("audit_log"), 0);
     }
 }

@@ -41,11 +41,11 @@ async fn assert_paused(world: &World, shop: &Caller, operation_id: &str, reason:
             .is_some_and(|detail| detail.starts_with(reason)),
         "{attempt}"
     );
-    let resting = world
-        .rows("SELECT pause_reason, spent FROM connections, outbox WHERE paused_until IS NOT NULL");
+    let circuit_open = world
+        .rows("SELECT pause_reason, counted_attempts FROM connections, outbox WHERE paused_until IS NOT NULL");
     assert_eq!(
-        resting,
-        [json!({"pause_reason": attempt["detail"], "spent": 0})]
+        circuit_open,
+        [json!({"pause_reason": attempt["detail"], "counted_attempts": 0})]
     );
 }
 
@@ -152,7 +152,7 @@ on_either_database! {
         let (_, operation_id) = create(&shop, "1").await;
         let settings: Vec<(&str, &str)> = FAST.iter().copied().chain([SECRET, ("ORDERS_RETRY_BASE", "1h"), ("ORDERS_RETRY_CAP", "1h")]).collect();
         let relay = Process::relay(world.database().url(), &settings);
-        let resting = eventually(SOON, "the others to rest", async || {
+        let circuit_open = eventually(SOON, "the others to rest", async || {
             let rows = world.rows("SELECT tenant_id, pause_reason FROM connections WHERE paused_until IS NOT NULL ORDER BY tenant_id");
             (rows.len() == 3).then_some(rows)
         })
@@ -163,7 +163,7 @@ on_either_database! {
         .await;
         let (status, log) = relay.terminate();
         assert!(status.success(), "{log}");
-        for (row, (connection, reason)) in resting.iter().zip(&sick) {
+        for (row, (connection, reason)) in circuit_open.iter().zip(&sick) {
             assert_eq!(row["tenant_id"], connection.tenant_id.as_str());
             assert!(row["pause_reason"].as_str().is_some_and(|said| said.starts_with(reason)), "{row}");
 let attempts = log.lines().filter(|line| line.contains(&format!("tenant={} operation=", connection.tenant_id)));

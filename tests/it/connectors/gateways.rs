@@ -134,8 +134,8 @@ async fn webhook_responses_are_classified() {
         .open(&connection("webhook", &erp.url()))
         .expect("it is well configured");
     for (number, (step, meaning)) in (0_u32..).zip([
-        (Step::Status(400), "refused"),
-        (Step::Status(422), "refused"),
+        (Step::Status(400), "rejected"),
+        (Step::Status(422), "rejected"),
         (Step::AcceptWith("OK"), "taken"),
         (Step::AcceptWith(""), "taken"),
         (Step::AcceptWith("{}"), "taken"),
@@ -153,8 +153,8 @@ async fn webhook_responses_are_classified() {
         (Step::Page(500), "unknown"),
         (Step::Page(503), "unavailable"),
         (Step::Status(401), "unauthorized"),
-        (Step::Status(403), "refused"),
-        (Step::Status(404), "refused"),
+        (Step::Status(403), "rejected"),
+        (Step::Status(404), "rejected"),
         (
             Step::NoRoute(r#"{"message":"no Route matched with those values","request_id":"1"}"#),
             "unavailable",
@@ -165,7 +165,7 @@ async fn webhook_responses_are_classified() {
         ),
         (
             Step::NoRoute(r#"{"error":"Not Found","message":"Product ROUTER-AX3 not found"}"#),
-            "refused",
+            "rejected",
         ),
         (Step::NoRoute(r#"{"detail":"Not found."}"#), "unavailable"),
         (
@@ -173,8 +173,8 @@ async fn webhook_responses_are_classified() {
             "unavailable",
         ),
         (Step::NoRoute("{}"), "unavailable"),
-        (Step::Status(405), "refused"),
-        (Step::Status(410), "refused"),
+        (Step::Status(405), "rejected"),
+        (Step::Status(410), "rejected"),
         (Step::Status(407), "unavailable"),
         (Step::Status(408), "unavailable"),
         (Step::Status(421), "unavailable"),
@@ -193,7 +193,7 @@ async fn webhook_responses_are_classified() {
             .await
         {
             Ok(_) => "taken",
-            Err(Failure::Rejected(_)) => "refused",
+            Err(Failure::Rejected(_)) => "rejected",
             Err(Failure::Conflict(_) | Failure::Unmapped { .. }) => "conflict",
             Err(Failure::Misconfigured(_)) => "misconfigured",
             Err(Failure::Unauthorized(_)) => "unauthorized",

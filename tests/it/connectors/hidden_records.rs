@@ -123,7 +123,7 @@ async fn hidden_product_fields_are_not_cached_and_reject_no_order() {
     for (product, meaning) in [
         (without_unit, "misconfigured"),
         (without_taxes, "misconfigured"),
-        (not_for_sale, "refused"),
+        (not_for_sale, "rejected"),
     ] {
         let erp = FakeTryton::start();
         let gateway = gateway(&connection("tryton", &erp.url(), tryton::OPTIONS));
@@ -190,7 +190,7 @@ async fn abandoned_confirmed_sale_counts_as_cancelled() {
             .send(&cancel)
             .await
             .map_err(|failure| name_of(&failure)),
-        Err("refused"),
+        Err("rejected"),
         "it has only services"
     );
     erp.change(0, "lines", json!([{"id": 1, "moves_ignored": [7]}]));

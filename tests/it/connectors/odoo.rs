@@ -151,8 +151,8 @@ async fn failed_import_is_rejected_on_the_third_attempt() {
         for (number, tries, meaning) in [
             (1, 1, "not delivered"),
             (2, 1, "not delivered"),
-            (3, 2, "refused"),
-            (4, 2, "refused"),
+            (3, 2, "rejected"),
+            (4, 2, "rejected"),
         ] {
             let before = odoo.requests(request);
             odoo.script(request, &vec![Action::Reject; tries]);
@@ -534,7 +534,7 @@ async fn unmappable_line_is_rejected_without_side_effects() {
         let failure = gateway.send(&created(&order)).await.expect_err(said);
         assert_eq!(
             (name_of(&failure), failure.to_string()),
-            ("refused", format!("item 2: {said}"))
+            ("rejected", format!("item 2: {said}"))
         );
     }
     // In their own units, and with all of Odoo's decimals.

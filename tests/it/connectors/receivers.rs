@@ -60,7 +60,7 @@ fn mugs(qty: u32) -> Value {
 
 async fn until_delivered(world: &World) {
     eventually(Duration::from_mins(3), "an empty outbox", async || {
-        (world.count("outbox WHERE state NOT IN ('delivered', 'refused')") == 0).then_some(())
+        (world.count("outbox WHERE state NOT IN ('delivered', 'rejected')") == 0).then_some(())
     })
     .await;
 }

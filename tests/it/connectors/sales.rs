@@ -66,7 +66,7 @@ pub fn name_of(failure: &Failure) -> &'static str {
         | Failure::Unmapped {
             kind: FailureKind::Rejected,
             ..
-        } => "refused",
+        } => "rejected",
         Failure::Conflict(_) | Failure::Unmapped { .. } => "conflict",
         Failure::Misconfigured(_) => "misconfigured",
         Failure::Unauthorized(_) => "unauthorized",

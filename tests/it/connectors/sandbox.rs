@@ -56,7 +56,7 @@ on_either_database! {
             (None, "succeeded", &["delivered"][..]),
             (Some("lost-response"), "succeeded", &["unknown", "already_there"]),
             (Some("down"), "succeeded", &["not_delivered", "not_delivered", "not_delivered", "delivered"]),
-            (Some("reject"), "failed", &["refused"]),
+            (Some("reject"), "failed", &["rejected"]),
             (Some("slow"), "succeeded", &["delivered"]),
             (Some("duplicate"), "succeeded", &["already_there"]),
         ] {
@@ -81,7 +81,7 @@ on_either_database! {
             relay.step().await;
             let rejected = operation(&shop, created["operationId"].as_str().expect("an id")).await;
             let said = format!("unknown sandbox.fault {named}; expected one of: lost-response, down, reject, slow, duplicate");
-            assert_eq!((&rejected["error"], &rejected["erp"]["attempts"][0]["detail"]), (&json!("RefusedByErp"), &json!(said)));
+            assert_eq!((&rejected["error"], &rejected["erp"]["attempts"][0]["detail"]), (&json!("RejectedByErp"), &json!(said)));
         }
     }
 
@@ -103,7 +103,7 @@ on_either_database! {
         end_settle_window(&world);
         relay.drain(&world).await;
         let ended = operation(&shop, operation_id).await;
-        assert_eq!((&ended["status"], &ended["error"]), (&json!("failed"), &json!("RefusedByErp")));
-        assert_eq!(outcomes(&ended), ["unknown", "refused"]);
+        assert_eq!((&ended["status"], &ended["error"]), (&json!("failed"), &json!("RejectedByErp")));
+        assert_eq!(outcomes(&ended), ["unknown", "rejected"]);
     }
 }

@@ -72,12 +72,12 @@ async fn responses_are_classified_at_each_step() {
         ]
     });
     let steps = [
-        ("POST party.party", Action::Reject, "refused"),
+        ("POST party.party", Action::Reject, "rejected"),
         ("POST party.party", Action::Page(400), "not delivered"),
         ("POST party.party", Action::Page(503), "not delivered"),
         ("POST party.party", Action::Cut, "not delivered"),
         ("POST party.party", Action::ExecuteThenCut, "not delivered"),
-        ("POST sale.sale", Action::Reject, "refused"),
+        ("POST sale.sale", Action::Reject, "rejected"),
         ("POST sale.sale", Action::Page(401), "unauthorized"),
         ("POST sale.sale", Action::Page(403), "misconfigured"),
         ("POST sale.sale", Action::Page(404), "unreachable"),

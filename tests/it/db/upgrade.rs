@@ -208,6 +208,47 @@ async fn every_order_and_operation_can_be_read() {
     }
 }
 
+/// A comparison or a payload that cannot be read is no error, so only this test would notice.
+#[test]
+fn names_within_stored_json_are_converted() {
+    for dialect in DIALECTS {
+        let database = Saved::CurrentRows.load(dialect);
+        database.execute(
+            r#"UPDATE order_checks SET comparison = '{"differences":[{"kind":"unsettled_return"}]}';
+            UPDATE connections SET kind = 'sandbox' WHERE tenant_id = 'acme' AND destination = 'erp';
+            UPDATE connections SET kind = 'webhook' WHERE tenant_id <> 'acme' AND destination = 'erp';
+            UPDATE outbox SET state = 'parked', payload = '{"sandbox.fault":"lost-answer"}'
+                WHERE kind = 'order.created'"#,
+        );
+        let requests = database.count("outbox WHERE kind = 'order.settled'");
+        assert!(requests > 0);
+
+        migrate(&config(database.url(), &[]).database).expect("the migrations apply");
+
+        assert_eq!(
+            database.rows("SELECT DISTINCT comparison FROM order_checks"),
+            [json!({"comparison": r#"{"differences":[{"kind":"outstanding_return"}]}"#})]
+        );
+
+        let converted = r#"outbox WHERE kind = 'order.bookkeeping_due'
+            AND payload LIKE '%"type":"order.bookkeeping_due"%"bookkeeping":{%'"#;
+        assert_eq!(database.count(converted), requests);
+
+        // Only the sandbox gets the new name. A receiver must get the same body in each attempt.
+        for (tenants, fault) in [("= 'acme'", "lost-response"), ("<> 'acme'", "lost-answer")] {
+            let exports = database.rows(&format!(
+                "SELECT DISTINCT state, payload FROM outbox \
+                 WHERE kind = 'order.created' AND tenant_id {tenants}"
+            ));
+            let payload = json!({"sandbox.fault": fault}).to_string();
+            assert_eq!(
+                exports,
+                [json!({"state": "dead_letter", "payload": payload})]
+            );
+        }
+    }
+}
+
 /// The recorded commands, as a client sends them today.
 fn recorded_commands(recording: &Value) -> Vec<Value> {
     let mut commands = Vec::new();

@@ -53,7 +53,7 @@ on_both_databases! {
 
         let id_of_anna = world.rows("SELECT key_id FROM api_keys WHERE client_id = 'anna'")[0]["key_id"].clone();
         let rows = world.rows("SELECT client_id || ': ' || decision || ' ' || erp_reference || ': ' || reason AS entry \
-            FROM interventions WHERE tenant_id = 'acme' ORDER BY operation_id");
+            FROM audit_log WHERE tenant_id = 'acme' ORDER BY operation_id");
         let entries: Vec<&str> = rows.iter().filter_map(|row| row["entry"].as_str()).collect();
         assert_eq!(entries, [
             format!("command line: add key till: key {key_id} with orders:read").as_str(),
@@ -79,7 +79,7 @@ on_both_databases! {
         }
         assert!(!page.contains("Client spy"), "that key belongs to another tenant");
 
-        let stored = format!("{:?}", world.rows("SELECT * FROM interventions"));
+        let stored = format!("{:?}", world.rows("SELECT * FROM audit_log"));
         let webhook_path = world.rows("SELECT path FROM shops")[0]["path"].clone();
         let webhook_path = webhook_path.as_str().expect("a path is text");
         for private in ["s3cret", "osk_", "Zuzana", webhook_path, cookie.trim_start_matches("desk=")] {
@@ -87,8 +87,8 @@ on_both_databases! {
         }
 
         // An export that cannot be recorded does not happen.
-        world.database().execute("ALTER TABLE interventions RENAME TO away");
+        world.database().execute("ALTER TABLE audit_log RENAME TO away");
         desk_request(&browser, Method::GET, "/desk/orders.csv", &cookie, &[]).await.expect(503);
-        world.database().execute("ALTER TABLE away RENAME TO interventions");
+        world.database().execute("ALTER TABLE away RENAME TO audit_log");
     }
 }

@@ -51,7 +51,7 @@ on_both_databases! {
         check(&world, &right, "INV/2", "30");
         assert_eq!(counts(&world), VerdictCounts { agrees: 1, differs: 1, accepted: 0, not_checked: 1 });
         assert_eq!(gauge(&world, "orders_verdicts", &["acme", "differs"]), Some(1));
-        assert_eq!(gauge(&world, "orders_stuck_differences", &["acme"]), Some(1));
+        assert_eq!(gauge(&world, "orders_issues_differences", &["acme"]), Some(1));
         for (query, order_id) in [("verdict=differs", &old), ("verdict=agrees", &right), ("verdict=not_checked", &new), ("q=inv/1", &old)] {
             assert_lists(&world, query, &[order_id]).await;
         }
@@ -69,7 +69,7 @@ on_both_databases! {
         check(&world, &old, "INV/1", "30");
         check(&world, &new, "INV/3", "30");
         assert_shows(&operator.page("/desk").await, &[">Yes</span>"]);
-        world.database().execute("UPDATE connections SET poll_fault = 'no access'");
+        world.database().execute("UPDATE connections SET poll_error = 'no access'");
         assert_shows(&operator.page("/desk").await, &[">Unknown</span>", "The ERP is not being read"]);
         for kind in ["tryton", "webhook", "none"] {
             world.database().execute(&format!("UPDATE connections SET kind = '{kind}'"));

@@ -316,7 +316,7 @@ on_either_database! {
             assert!(person.post(&format!("/v1/operations/{id}/retry"), &id, &json!({})).await.status.is_success());
         }
         pad();
-        assert!(page_at(&world, "/desk/audit-log").await.contains("after="), "the journal goes on with another page");
+        assert!(page_at(&world, "/desk/audit-log").await.contains("after="), "the audit log goes on with another page");
     }
 
     async fn a_later_page_leads_back_to_the_newest(world: World) {
@@ -370,8 +370,8 @@ on_either_database! {
         assert_eq!(answer.header("location"), Some("/desk/issues?done=resolve"));
         let page = desk_request(&browser, Method::GET, "/desk/issues", &cookie, &[]).await.expect(200).text();
         assert!(page.contains("Nothing needs attention."), "{page}");
-        let journal = desk_request(&browser, Method::GET, "/desk/audit-log", &cookie, &[]).await.expect(200).text();
-        assert!(journal.contains("handled manually") && journal.contains("credit note 118"), "{journal}");
+        let audit_log = desk_request(&browser, Method::GET, "/desk/audit-log", &cookie, &[]).await.expect(200).text();
+        assert!(audit_log.contains("handled manually") && audit_log.contains("credit note 118"), "{audit_log}");
     }
 
     async fn invalid_search_parameters_return_400(world: World) {

@@ -97,7 +97,7 @@ async fn buy(shop: &Caller, number: &str, items: &Value) -> String {
 }
 
 pub fn decisions(world: &World) -> Vec<String> {
-    let rows = world.rows("SELECT decision FROM interventions WHERE target_operation_id <> 'security' ORDER BY created_at");
+    let rows = world.rows("SELECT decision FROM audit_log WHERE target_operation_id <> 'security' ORDER BY created_at");
     rows.iter()
         .map(|row| row["decision"].as_str().expect("text").to_owned())
         .collect()
@@ -197,7 +197,7 @@ on_either_database! {
             let error = page.split(r#"class="notice bad""#).nth(1).and_then(|rest| rest.split("</p>").next());
             assert!(error.is_some_and(|error| error.contains(words)) && values(&page, "city") == ["Köln"], "{page}");
         }
-        assert_eq!(world.count("interventions WHERE target_operation_id <> 'security'"), 0);
+        assert_eq!(world.count("audit_log WHERE target_operation_id <> 'security'"), 0);
 
         operator.post(&path, &form("de", version)).await.expect(303);
         relay.drain(&world).await;
@@ -221,7 +221,7 @@ on_either_database! {
             assert!(page.contains("from DE to CH") && page.contains("keeps the tax"), "{page}");
             assert_eq!([values(&page, "city"), values(&page, "confirmedCountry")], [["Bern"], ["CH"]]);
         }
-        assert_eq!(world.count("interventions WHERE target_operation_id <> 'security'"), 0);
+        assert_eq!(world.count("audit_log WHERE target_operation_id <> 'security'"), 0);
         operator.post(&path, &form("shipping", "CH")).await.expect(303);
         assert_eq!(order(&shop, order_id).await["shippingAddress"]["country"], "CH");
     }
@@ -246,7 +246,7 @@ on_either_database! {
             let response = operator.post("/desk/issues/apply", &form).await.expect(303);
             assert_eq!(response.header("location"), Some("/desk/issues?done=partly"));
         }
-        assert_eq!(world.count("interventions WHERE target_operation_id <> 'security'"), 0);
+        assert_eq!(world.count("audit_log WHERE target_operation_id <> 'security'"), 0);
         operator.post(&retry, &[since, confirmed, reason]).await.expect(303);
         assert_eq!(decisions(&world), ["retry"]);
     }

@@ -263,7 +263,7 @@ on_both_databases! {
         fixture.person(ADD_ANNA).expect("she was removed");
         assert_eq!(status(&browser, &anna).await, 303, "a new grant revives no session");
 
-        let entries = world.rows("SELECT client_id || ': ' || decision || ' ' || erp_reference AS entry FROM interventions \
+        let entries = world.rows("SELECT client_id || ': ' || decision || ' ' || erp_reference AS entry FROM audit_log \
             WHERE target_operation_id = 'security' ORDER BY operation_id");
         let entries: Vec<&str> = entries.iter().filter_map(|row| row["entry"].as_str()).collect();
         assert_eq!(entries, [

@@ -167,7 +167,7 @@ on_both_databases! {
         let fixture = Fixture::open(world.dialect(), &settings).await;
         let (_, made) = fixture.post("watched").await;
         fixture.database.execute(
-            "UPDATE operations SET status = 'processing', completed_at = NULL, replay_until = NULL, remember_until = NULL",
+            "UPDATE operations SET status = 'processing', completed_at = NULL, replay_until = NULL, retain_until = NULL",
         );
         let path = made["links"]["operation"].as_str().expect("a path").to_owned();
         // More long polls than the cap on requests in flight, in batches that stay below it.
@@ -267,12 +267,12 @@ on_both_databases! {
     async fn a_webhook_rejected_by_the_request_cap_makes_its_shop_due_for_a_poll(world: World) {
         let fixture = Fixture::open(world.dialect(), &[SECRET]).await;
         let webhook = webhook(&fixture);
-        fixture.database.execute("UPDATE shops SET next_look_at = '2100-01-01 00:00:00'");
+        fixture.database.execute("UPDATE shops SET next_poll_at = '2100-01-01 00:00:00'");
         let limits = fixture.state.service.limits.of(TENANT);
         let _in_flight: Vec<_> = (0..MAX_REQUESTS).map(|_| limits.request().expect("within the cap")).collect();
         assert_eq!((fixture.ask)(webhook).await.status(), 429);
         fixture.state.missed.write(&fixture.state.pools.writes).await.expect("the database is up");
-        assert_eq!(fixture.database.count("shops WHERE next_look_at < '2099-01-01 00:00:00'"), 1);
+        assert_eq!(fixture.database.count("shops WHERE next_poll_at < '2099-01-01 00:00:00'"), 1);
     }
 }
 

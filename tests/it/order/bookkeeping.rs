@@ -32,7 +32,7 @@ use support::checks::{exported, open_sale, posted_invoice};
 use support::relay::{relay_config, set};
 use support::world::{TENANT, World, on_both_databases, on_either_database};
 
-const BOOKKEEPING: &str = "order.settled";
+const BOOKKEEPING: &str = "order.bookkeeping_due";
 const INVOICE_AND_PAY_OUT: &str = r#"{"bookkeeping":{"invoice":"paid","payOutRefunds":true}}"#;
 
 /// An order of three mugs for 30.00 EUR, which is paid by card.
@@ -499,14 +499,14 @@ on_either_database! {
         let refund_id = order.refund_manually().await;
         let mut sale = with_mail(order.credited_sale(&refund_id), MailStatus::Unsent);
         order.check(&sale);
-        order.end_messages("parked");
+        order.end_messages("dead_letter");
         assert_eq!(order.check(&sale), "agrees refund_return_unknown");
-        assert_eq!(order.messages(BOOKKEEPING), ["parked"]);
+        assert_eq!(order.messages(BOOKKEEPING), ["dead_letter"]);
 
         // Nor does that dead letter explain a difference.
         books(&mut sale).documents[0].total = 25.into();
         order.check(&sale);
-        order.end_messages("parked");
+        order.end_messages("dead_letter");
         assert!(order.check(&sale).contains("net_sale_differs"));
 
         // Two documents that are unsent for different reasons get both pieces of advice.

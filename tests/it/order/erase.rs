@@ -167,7 +167,7 @@ on_both_databases! {
         let (erp, server, anna) = (FakeErp::start(), FakeSmtp::start(), anna(&world));
         let (order_id, made) = order_with_full_history(&world, &erp, &server, &anna).await;
         let named = tables_with_the_name(world.database());
-        assert_eq!(named, ["attempts", "interventions", "order_lines", "order_names", "orders", "outbox", "refunds", "shipments"]);
+        assert_eq!(named, ["attempts", "audit_log", "order_lines", "order_names", "orders", "outbox", "refunds", "shipments"]);
 
         erased(&erase(world.database(), ["--order", &order_id]), 1);
         assert_eq!(tables_with_the_name(world.database()), [] as [&str; 0]);
@@ -181,7 +181,7 @@ on_both_databases! {
         let shipment = &shown["shipments"][0];
         assert_eq!((&shown["refundedAmount"], &shipment["carrier"], &shipment["trackingNumber"]), (&json!("5"), &json!("DHL"), &Value::Null));
         assert!(shown["erasedAt"].is_string() && shown["customer"].is_null(), "{shown}");
-        let decision = "SELECT decision, reason, target_operation_id FROM interventions WHERE client_id = 'command line'";
+        let decision = "SELECT decision, reason, target_operation_id FROM audit_log WHERE client_id = 'command line'";
         assert_eq!(world.rows(decision), [json!({"decision": "erase", "reason": "Letter 17", "target_operation_id": order_id})]);
         let history = anna.get(&format!("/v1/orders/{order_id}/history")).await.expect(200).json();
         assert!(history["events"].as_array().is_some_and(|events| events.len() > 5), "{history}");

@@ -168,7 +168,7 @@ on_either_database! {
         let payment = json!({"orderId": made["orderId"], "amount": "1", "currency": "RUB", "method": "card"});
         shop.post("/v1/payments", "p", &payment).await.expect(201);
         ManualRelay::new(&world, &[]).drain(&world).await;
-        world.database().execute("UPDATE operations SET remember_until = '2000-01-01 00:00:00'");
+        world.database().execute("UPDATE operations SET retain_until = '2000-01-01 00:00:00'");
         let events = history(&anna, order).await;
         assert_eq!((events.len(), &events[0]["payment"]["amount"]), (1, &json!("1")));
     }

@@ -103,7 +103,7 @@ on_either_database! {
         assert_eq!(list(&shop).await, Vec::<Value>::new());
         let after = operation(&shop, &rejected).await;
         assert_eq!((&after["error"], &after["completedAt"]), (&before["error"], &before["completedAt"]), "a final state never changes");
-        assert_eq!(world.count("interventions"), 2);
+        assert_eq!(world.count("audit_log"), 2);
     }
 
     async fn cancel_closes_rejected_order_and_held_back_messages(world: World) {
@@ -129,7 +129,7 @@ on_either_database! {
         relay.drain(&world).await;
         decide(&shop, &operation_id, "resolve", json!({"outcome": "abandoned", "reason": "a test"})).await.expect(200);
         assert_eq!((order(&shop, &other).await["status"].clone(), list(&shop).await), (json!("rejected"), Vec::<Value>::new()));
-        assert_eq!(operation(&shop, &operation_id).await["error"], "RefusedByErp");
+        assert_eq!(operation(&shop, &operation_id).await["error"], "RejectedByErp");
         let late = shop.post(&format!("/v1/orders/{other}/cancel"), "c", &json!({})).await.expect(409);
         assert_eq!(late.error(), "OrderNotCancellable");
     }

@@ -19,7 +19,7 @@ const FORBIDDEN: [&str; 9] = [
     "DEFERRABLE",
     "ON DELETE SET NULL",
     "SERIAL",
-    "SEQUENCE",
+    " SEQUENCE ",
     "GENERATED",
     "CONCURRENTLY",
 ];
@@ -147,6 +147,7 @@ fn each_rule_for_the_schema_can_fail() {
     let later = "2999-01-01-000001_later";
     for bad in [
         "CREATE TABLE a (id BIGSERIAL)",
+        "CREATE SEQUENCE a",
         "CREATE TABLE a (tenant_id TEXT, id TEXT, PRIMARY KEY (id))",
         "CREATE TABLE a (tenant_id TEXT, id TEXT, UNIQUE (id, tenant_id))",
         "CREATE INDEX a_by_id ON a (id)",

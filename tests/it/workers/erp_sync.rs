@@ -284,7 +284,7 @@ on_either_database! {
             odoo.with(|odoo| odoo.forbidden = Some(forbidden));
             poll(&world, &odoo, &[]).await;
             let erp = health().await;
-            assert!(erp["state"] == "working" && erp["pollFault"].to_string().contains(said), "{erp}");
+            assert!(erp["state"] == "healthy" && erp["pollError"].to_string().contains(said), "{erp}");
         }
         sell(&world, &shop, 1).await;
         assert_eq!(world.count("orders WHERE status = 'confirmed'"), 1);
@@ -295,7 +295,7 @@ on_either_database! {
         odoo.with(|odoo| odoo.forbidden = None);
         connect(&world, &odoo);
         assert_eq!(poll(&world, &odoo, &[shipped]).await.len(), 1);
-        assert_eq!(health().await["pollFault"], Value::Null);
+        assert_eq!(health().await["pollError"], Value::Null);
         assert_eq!(world.count("connections WHERE polled_until > '2021-01-01'"), 1);
     }
 }

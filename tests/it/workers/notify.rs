@@ -112,9 +112,9 @@ on_either_database! {
         order_check::schedule_unchecked(&mut db, TENANT, Timestamp::default(), 10).expect("the database works");
         let slack = Scripted::<Slack>::start();
         let notifier = notifier(&world, Channel::Webhook, HOOK, &format!("http://{}/hook", slack.address()));
-        world.database().execute("UPDATE connections SET poll_fault = 'no access'");
+        world.database().execute("UPDATE connections SET poll_error = 'no access'");
         assert!(!verdicts::is_in_first_pass(&mut db, TENANT).expect("the database works"));
-        world.database().execute("UPDATE connections SET poll_fault = NULL");
+        world.database().execute("UPDATE connections SET poll_error = NULL");
         for order_id in &order_ids[..3] {
             check(&world, order_id, "INV/1", "27");
             check_later(&world, &notifier).await;

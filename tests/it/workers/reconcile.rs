@@ -182,7 +182,7 @@ on_either_database! {
         let (code, report, _) = reconcile(world.database(), &["--fix"]);
         assert_eq!((code, &report[0]), (1, &format!("{line}; queued for re-export")));
         assert!(report[1].contains("missing=1") && report[1].ends_with("queued=1"), "{report:?}");
-        let audit = world.rows("SELECT client_id, decision, target_operation_id FROM interventions");
+        let audit = world.rows("SELECT client_id, decision, target_operation_id FROM audit_log");
         assert_eq!(audit, [json!({"client_id": "reconcile", "decision": "hand over", "target_operation_id": lost_operation})]);
         let queued = world.database().everything();
         let (code, report, _) = reconcile(world.database(), &["--fix"]);
@@ -275,7 +275,7 @@ on_either_database! {
         let line = format!("missing\tweb/2\t{waiting}\t-\taccepted here, and the ERP has none; its operation is unresolved: retry it, or resolve it");
         assert_eq!((code, report[0].as_str()), (1, line.as_str()));
         assert_eq!(world.database().everything(), before);
-        assert_eq!(world.count("interventions"), 0);
+        assert_eq!(world.count("audit_log"), 0);
     }
 
     async fn impossible_comparison_is_explained(world: World) {
@@ -296,7 +296,7 @@ on_either_database! {
         drop(erp);
         world.database().execute("DELETE FROM connections");
         troubled("tenant 'acme' has no ERP");
-        assert_eq!(world.count("interventions"), 0);
+        assert_eq!(world.count("audit_log"), 0);
         let bad = process::run(world.database().url(), &["erp", "reconcile", "--tenant", TENANT, "--since", "yesterday"], &[]);
         assert!(bad.status.code() == Some(2) && String::from_utf8_lossy(&bad.stderr).contains("such as 2026-11-01"));
     }

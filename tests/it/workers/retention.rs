@@ -49,7 +49,7 @@ pub fn age_where(database: &Database, seconds: i64, condition: &str) {
         "updated_at",
         "completed_at",
         "replay_until",
-        "remember_until",
+        "retain_until",
     ]
     .map(older)
     .join(", ");
@@ -84,8 +84,8 @@ pub fn seed(database: &Database, prefix: &str, count: u32, replay: i64, remember
          SELECT 'acme', 'shop', 'orders.create', '{prefix}-' || number, 'v1:00', 'op_{prefix}_' || number, {now} \
          FROM numbers; \
          {numbers} INSERT INTO operations \
-         (tenant_id, operation_id, client_id, command, idempotency_key, status, reply_status, reply_content_type, \
-         reply_body, member_digests, trace_id, created_at, updated_at, completed_at, replay_until, remember_until) \
+         (tenant_id, operation_id, client_id, command, idempotency_key, status, response_status, response_content_type, \
+         response_body, field_digests, trace_id, created_at, updated_at, completed_at, replay_until, retain_until) \
          SELECT 'acme', 'op_{prefix}_' || number, 'shop', 'orders.create', '{prefix}-' || number, 'succeeded', 201, \
          'application/json', '{{}}', '{{}}', '00', {now}, {now}, {now}, {replay}, {remember} FROM numbers"
     ));

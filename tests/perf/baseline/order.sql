@@ -21,7 +21,7 @@ INSERT INTO outbox (tenant_id, message_id, operation_id, kind, order_id, positio
 VALUES ('acme', 'msg_made-at-the-time-of-' || :number, 'op_' || :spread || '-of-an-order', 'order.created',
     'ord_made-at-the-time-of-' || :number, 1, 'waiting', :payload, CURRENT_TIMESTAMP, 'erp', CURRENT_TIMESTAMP, :trace_id);
 INSERT INTO operations (tenant_id, operation_id, client_id, command, idempotency_key, status, error, order_id, resource,
-    reply_status, reply_content_type, reply_location, reply_body, member_digests, trace_id, created_at, updated_at)
+    response_status, response_content_type, response_location, response_body, field_digests, trace_id, created_at, updated_at)
 VALUES ('acme', 'op_' || :spread || '-of-an-order', 'shop', 'orders.create', :spread || '-key-of-an-order', 'processing', NULL,
     'ord_made-at-the-time-of-' || :number, '/v1/orders/ord_made-at-the-time-of-' || :number, 201, 'application/json',
     '/v1/orders/ord_made-at-the-time-of-' || :number, :reply, :digests, :trace_id, CURRENT_TIMESTAMP, CURRENT_TIMESTAMP);

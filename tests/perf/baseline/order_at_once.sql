@@ -29,7 +29,7 @@ WITH claim AS (
     FROM claim, head
 )
 INSERT INTO operations (tenant_id, operation_id, client_id, command, idempotency_key, status, error, order_id, resource,
-    reply_status, reply_content_type, reply_location, reply_body, member_digests, trace_id, created_at, updated_at)
+    response_status, response_content_type, response_location, response_body, field_digests, trace_id, created_at, updated_at)
 SELECT tenant_id, operation_id, client_id, command, idempotency_key, 'processing', NULL, order_id, '/v1/orders/' || order_id, 201,
     'application/json', '/v1/orders/' || order_id, :reply, :digests, :trace_id, created_at, created_at
 FROM claim, head;

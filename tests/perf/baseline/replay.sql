@@ -2,8 +2,8 @@
 -- clients, 100 of each.
 \set number 1000000000000 + random(1, 100) * 1000 + random(0, 15)
 \set spread hash(:number, 0)
-SELECT fingerprint, operation_id, error, order_id, resource, reply_status, reply_content_type, reply_location, reply_body,
-    member_digests, replay_until, remember_until, CURRENT_TIMESTAMP
+SELECT fingerprint, operation_id, error, order_id, resource, response_status, response_content_type, response_location, response_body,
+    field_digests, replay_until, retain_until, CURRENT_TIMESTAMP
 FROM claims JOIN operations USING (tenant_id, operation_id)
 WHERE tenant_id = 'acme' AND claims.client_id = 'shop' AND claims.command = 'orders.create'
     AND claims.idempotency_key = :spread || '-key-of-an-order';

@@ -395,7 +395,7 @@ fn is_reported(
 
         // The service itself holds the goods of an underpaid order, for example.
         Difference::TooFewGoods => {
-            service.finds(&["shortfall", "unsettled_return", "not_released"]) || !service.may_ship
+            service.finds(&["shortfall", "outstanding_return", "not_released"]) || !service.may_ship
         }
         Difference::TooManyGoods => service.finds(&["excess"]),
         Difference::GoodsTooEarly => service.finds(&["not_stopped"]),
@@ -430,7 +430,7 @@ fn has_reason(
         }
 
         // After a reduction the oracle cannot tell which of a refund's quantities count.
-        "unsettled_return" => {
+        "outstanding_return" => {
             let goods = receivers.active_sale().map(|sale| receivers.goods(sale));
             let lacks_pieces = goods.is_some_and(|goods| {
                 goods.returned != [0, 0]

@@ -42,8 +42,8 @@ impl Trial<'_> {
                 ),
             ),
             MessageType::BookkeepingDue => (
-                "settlement",
-                r#""settlement":{"invoices":true,"figures":"0"}"#.to_owned(),
+                "bookkeeping",
+                r#""bookkeeping":{"invoices":true,"figures":"0"}"#.to_owned(),
             ),
             MessageType::OrderCancelled => ("cancel", r#""reason":"no longer wanted""#.to_owned()),
             MessageType::PaymentReceived => (

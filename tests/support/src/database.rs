@@ -167,7 +167,7 @@ impl Database {
         rows.unwrap_or_else(|error| panic!("{query}: {error}"))
     }
 
-    /// Every row of every table, to assert that a request changed nothing. Omits `last_used_on` of
+    /// Every row of every table, to assert that a request changed nothing. Omits `last_used_at` of
     /// API keys, which the service updates in the background.
     pub fn everything(&self) -> BTreeMap<String, Vec<String>> {
         // The database formats the rows, which is many times faster than a debug build.
@@ -214,10 +214,10 @@ impl Drop for Database {
 const SQLITE_TABLES: &str = "\
     SELECT tables.name, group_concat(format('quote(\"%w\")', columns.name), ' || '', '' || ') \
     FROM sqlite_master AS tables, pragma_table_info(tables.name) AS columns \
-    WHERE tables.type = 'table' AND tables.name NOT LIKE 'sqlite_%' AND columns.name <> 'last_used_on' \
+    WHERE tables.type = 'table' AND tables.name NOT LIKE 'sqlite_%' AND columns.name <> 'last_used_at' \
     GROUP BY tables.name";
 const POSTGRES_TABLES: &str = "\
-    SELECT tablename::text, format('(to_jsonb(%I.*) - ''last_used_on'')::text', tablename) \
+    SELECT tablename::text, format('(to_jsonb(%I.*) - ''last_used_at'')::text', tablename) \
     FROM pg_tables WHERE schemaname = 'public'";
 
 fn dump<C>(connection: &mut C, tables: &str) -> BTreeMap<String, Vec<String>>

@@ -200,7 +200,7 @@ impl Notice<'_> {
                     ("order", order.to_json()),
                 ]
             }
-            Notice::BookkeepingDue(request) => vec![("settlement", request.to_json())],
+            Notice::BookkeepingDue(request) => vec![("bookkeeping", request.to_json())],
             Notice::RefundCreated(notice) => notice.fields(),
             Notice::RefundWithdrawn(notice) => RefundNotice {
                 refund: &without_reason(notice.refund),
@@ -300,7 +300,7 @@ pub struct Content {
     /// Whether this payment or amendment ends the order's wait for its payment. The payload then
     /// includes the order.
     pub releases_hold: bool,
-    /// What is to be booked. The payload has it under its older name, `settlement`.
+    /// What is to be booked.
     pub bookkeeping: Option<BookkeepingRequest>,
     /// The desired state, after its sequence. A stored message may lack it.
     pub desired: Option<(i64, DesiredState)>,
@@ -327,7 +327,9 @@ impl Content {
                 .collect(),
             held: flag("held"),
             releases_hold: flag("releasesHold"),
-            bookkeeping: payload.get("settlement").and_then(BookkeepingRequest::read),
+            bookkeeping: payload
+                .get("bookkeeping")
+                .and_then(BookkeepingRequest::read),
             desired: payload.get(desired::FIELD).and_then(DesiredState::read),
         }
     }

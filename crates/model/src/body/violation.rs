@@ -92,7 +92,7 @@ pub mod code {
         /// A SKU without a stock level.
         UNKNOWN_SKU = "UnknownSku";
         /// More violations were found than are listed.
-        MORE_FAULTS = "MoreFaults";
+        MORE_VIOLATIONS = "MoreViolations";
     }
 }
 
@@ -147,7 +147,7 @@ impl Violations {
                 self.unlisted
             );
             self.listed
-                .push(Violation::new("", code::MORE_FAULTS, message));
+                .push(Violation::new("", code::MORE_VIOLATIONS, message));
         }
         self.listed
     }

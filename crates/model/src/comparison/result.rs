@@ -23,7 +23,7 @@ token_enum! {
         /// The order may ship, and the ERP holds it back.
         NotReleased = "not_released",
         /// Goods have come back, and are neither refunded nor sent again.
-        OutstandingReturn = "unsettled_return",
+        OutstandingReturn = "outstanding_return",
         /// The customer gets too little of a line.
         Shortfall = "shortfall",
         /// The customer gets too much of a line.

@@ -122,7 +122,7 @@ fn the_comparison_reports_what_the_ledger_does_not_explain() {
         ("pay 100, ship 8, refund 10 mug 1", "shipment 8, total 90", ""),
         ("pay 100, refund 10 mug 1", "total 90", "excess 1"),
         ("pay 100, refund 10", "open 7, total 90", "shortfall -1"),
-        ("pay 100, ship 8, return 1", "shipment 8, returned 1", "unsettled_return 0"),
+        ("pay 100, ship 8, return 1", "shipment 8, returned 1", "outstanding_return 0"),
         ("pay 100, ship 8, return 1, refund 10", "shipment 8, returned 1, total 90", ""),
         ("edit 7 1, ship 7, edit 8 1", "shipment 8, returned 1", "shortfall -1"),
         ("edit 7 1, ship 7, edit 8 1, refund 10", "shipment 8, returned 1, total 90", ""),

@@ -367,14 +367,14 @@ impl Ledger {
 
     /// Whether an edit after the payment has removed this line from the order.
     fn was_line_removed(&self, line_id: &str) -> bool {
-        self.lowered_lines.contains(line_id) && self.order.line(line_id).is_none()
+        self.reduced_lines.contains(line_id) && self.order.line(line_id).is_none()
     }
 
     /// Whether this line of a refund can be meant to return an overpayment, because an edit has
     /// reduced the line or has granted a discount.
     fn may_be_overpaid(&self, item: &RefundedLine) -> bool {
         // Without a record of what an edit has lowered, any line can be the cause.
-        if self.lowered_lines.is_empty() || self.lowered_lines.contains(&item.line_id) {
+        if self.reduced_lines.is_empty() || self.reduced_lines.contains(&item.line_id) {
             return true;
         }
 
@@ -388,7 +388,7 @@ impl Ledger {
     /// and returns the discount. A refund between the two means what it is closer to, because the
     /// mug's price may have changed since.
     fn returns_discount(&self, item: &RefundedLine) -> bool {
-        if !self.lowered_lines.contains(DISCOUNT) || self.lowered_lines.contains(&item.line_id) {
+        if !self.reduced_lines.contains(DISCOUNT) || self.reduced_lines.contains(&item.line_id) {
             return false;
         }
 
@@ -413,7 +413,7 @@ impl Ledger {
         // Before the payment, the edit and the refund both count, because the shop then charges the
         // new total less all refunds.
         if !self.paid.is_zero() {
-            self.record_lowered_lines(previous);
+            self.record_reduced_lines(previous);
 
             let mut overpaid = self.balance().overpaid();
             for old_line in &previous.items {
@@ -430,7 +430,7 @@ impl Ledger {
 
     /// Remembers the lines of the `previous` order that an edit has removed or reduced. If the edit
     /// has lowered the total without that, it has granted a [`DISCOUNT`].
-    fn record_lowered_lines(&mut self, previous: &Order) {
+    fn record_reduced_lines(&mut self, previous: &Order) {
         let mut is_any_reduced = false;
 
         for old_line in &previous.items {
@@ -441,13 +441,13 @@ impl Ledger {
             let new_line = self.order.line(line_id);
             let new_qty = new_line.map_or(Decimal::ZERO, |line| line.qty);
             if new_qty < old_line.qty {
-                self.lowered_lines.insert(line_id.clone());
+                self.reduced_lines.insert(line_id.clone());
                 is_any_reduced = true;
             }
         }
 
         if self.order.gross() < previous.gross() && !is_any_reduced {
-            self.lowered_lines.insert(DISCOUNT.to_owned());
+            self.reduced_lines.insert(DISCOUNT.to_owned());
         }
     }
 

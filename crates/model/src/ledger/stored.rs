@@ -21,8 +21,8 @@ pub struct StoredLedger {
     pub reversals: Vec<ReversalEntry>,
     /// See [`Ledger::refunds`].
     pub refunds: Vec<RefundEntry>,
-    /// See [`Ledger::lowered_lines`].
-    pub lowered_lines: BTreeSet<String>,
+    /// See [`Ledger::reduced_lines`].
+    pub reduced_lines: BTreeSet<String>,
     /// See [`Ledger::shipments`].
     pub shipments: Vec<Shipment>,
     /// See [`Ledger::returns`].
@@ -50,7 +50,7 @@ impl StoredLedger {
             paid: Decimal::ZERO,
             reversals: Vec::new(),
             refunds: Vec::new(),
-            lowered_lines: BTreeSet::new(),
+            reduced_lines: BTreeSet::new(),
             shipments: Vec::new(),
             returns: None,
             fulfilment: Fulfilment::Open,
@@ -76,7 +76,7 @@ impl Ledger {
             paid_by_hand_at: None,
             reversals: stored.reversals,
             refunds: stored.refunds,
-            lowered_lines: stored.lowered_lines,
+            reduced_lines: stored.reduced_lines,
             shipments: stored.shipments,
             returns: stored.returns,
             fulfilment: stored.fulfilment,
@@ -97,7 +97,7 @@ impl Ledger {
             paid: self.paid,
             reversals: self.reversals,
             refunds: self.refunds,
-            lowered_lines: self.lowered_lines,
+            reduced_lines: self.reduced_lines,
             shipments: self.shipments,
             returns: self.returns,
             fulfilment: self.fulfilment,

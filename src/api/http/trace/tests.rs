@@ -235,11 +235,11 @@ async fn a_handler_error_carries_the_trace_id_and_is_counted() {
         (&body["traceId"], &body["idempotencyKey"]),
         (&json!(trace_id), &json!("k1"))
     );
-    assert!(access_line(trace_id).contains("command=orders.cancel outcome=fault status=503"));
+    assert!(access_line(trace_id).contains("command=orders.cancel outcome=error status=503"));
     assert!(
         response
             .metrics
-            .contains(r#"orders_commands_total{command="orders.cancel",outcome="fault"} 1"#)
+            .contains(r#"orders_commands_total{command="orders.cancel",outcome="error"} 1"#)
     );
 }
 
@@ -252,7 +252,7 @@ async fn an_internal_error_is_logged_and_not_shown() {
         (500, &json!("InternalError"))
     );
     assert!(!String::from_utf8(response.body).unwrap().contains("secret"));
-    assert_eq!(logged("order_service::fault", trace_id).len(), 1);
+    assert_eq!(logged("order_service::error", trace_id).len(), 1);
 }
 
 #[actix_web::test]
@@ -286,14 +286,14 @@ async fn a_panic_becomes_a_500_and_is_logged_on_one_line() {
         (&json!("InternalError"), &json!(trace_id))
     );
     assert!(!String::from_utf8(response.body).unwrap().contains("secret"));
-    let errors = logged("order_service::fault", trace_id);
+    let errors = logged("order_service::error", trace_id);
     assert_eq!(
         errors,
         [format!(
             r#"handler panicked trace_id={trace_id} panic="a secret\nin a panic""#
         )]
     );
-    assert!(access_line(trace_id).contains("command=stock.put outcome=fault status=500"));
+    assert!(access_line(trace_id).contains("command=stock.put outcome=error status=500"));
 }
 
 #[actix_web::test]

@@ -358,7 +358,7 @@ impl<'a> Play<'a> {
         let issues = self.rows("code", "issues WHERE state = 'open' AND");
         let dead = self.rows(
             "kind AS code",
-            "outbox JOIN orders USING (order_id) WHERE outbox.state = 'parked' AND",
+            "outbox JOIN orders USING (order_id) WHERE outbox.state = 'dead_letter' AND",
         );
         issues
             .iter()

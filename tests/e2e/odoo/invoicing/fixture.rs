@@ -187,7 +187,7 @@ impl<'a> Firm<'a> {
         );
         let open = self.world.rows(&format!(
             "SELECT code FROM issues WHERE state = 'open' AND external_order_id = (SELECT external_order_id {ORDER}) \
-             UNION ALL SELECT kind FROM outbox WHERE state = 'parked' AND order_id = (SELECT order_id {ORDER})"
+             UNION ALL SELECT kind FROM outbox WHERE state = 'dead_letter' AND order_id = (SELECT order_id {ORDER})"
         ));
         let open: Vec<&str> = open.iter().filter_map(|row| row["code"].as_str()).collect();
         let found = format!("{} | {}", documents.join(", "), payments.join(", "));

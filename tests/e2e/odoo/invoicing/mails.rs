@@ -109,7 +109,7 @@ on_postgres! {
         tenant.set_options(&json!({"bookkeeping": {"invoice": "paid", "sendInvoices": true}}));
         buy(&firm, "no-sender", true).await;
         firm.settle().await;
-        firm.expect("17.85 matched | 17.85", &["order.settled"]);
+        firm.expect("17.85 matched | 17.85", &["order.bookkeeping_due"]);
         assert_eq!(received(&mail_server), delivered);
     }
 }

@@ -244,9 +244,9 @@ fn the_served_spec_and_the_policy_state_the_configured_durations() {
             .await
             .expect(200)
             .json();
-        assert_eq!(policy["replayWindow"], "P3D");
-        assert_eq!(policy["replayWindowSeconds"], 259_200);
-        assert_eq!(policy["keyMemory"], "P400D");
+        assert_eq!(policy["responseTtl"], "P3D");
+        assert_eq!(policy["responseTtlSeconds"], 259_200);
+        assert_eq!(policy["keyRetention"], "P400D");
         assert_eq!(policy["waitLimit"], "PT1.5S");
         let served = world
             .anonymous()

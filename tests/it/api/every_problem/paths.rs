@@ -68,8 +68,8 @@ on_either_database! {
         let elsewhere = [
             Code::MethodNotAllowed,
             Code::OrderWithdrawn,
-            Code::RefusedByErp,
-            Code::RefusedByMailServer,
+            Code::RejectedByErp,
+            Code::RejectedByMailServer,
             Code::Abandoned,
         ];
         for code in elsewhere {

@@ -96,7 +96,7 @@ const FULL: Step = Step::Sql(
 /// The ERP has rejected the order of the step before.
 const REJECTED: Step = Step::Sql(
     "UPDATE orders SET status = 'rejected' WHERE order_id = '{orderId}'; \
-     UPDATE outbox SET state = 'refused' WHERE order_id = '{orderId}'",
+     UPDATE outbox SET state = 'rejected' WHERE order_id = '{orderId}'",
 );
 /// The ERP has the order of the step before.
 const CONFIRMED: Step = Step::Sql(

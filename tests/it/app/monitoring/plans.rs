@@ -17,7 +17,7 @@ on_both_databases! {
              SELECT 'busy', 'm' || n, 'm' || n, 'order.created', 'o' || n, 1, CASE WHEN n % 100 = 0 THEN 'waiting' ELSE 'delivered' END, '{{}}', {now} FROM n; \
              {many} INSERT INTO orders (tenant_id, order_id, client_id, operation_id, channel, currency, status, reference, paid_amount, document, version, created_at, updated_at) \
              SELECT 'busy', 'o' || n, 'c', 'o', CASE WHEN n = 1 THEN 'silent' ELSE 'web' END, 'EUR', 'accepted', 'o' || n, '0', '{{}}', 1, CASE WHEN n <= 200 THEN {now} ELSE '2020-01-01 00:00:00' END, {now} FROM n; \
-             {many} INSERT INTO operations (tenant_id, operation_id, client_id, command, idempotency_key, status, reply_status, reply_content_type, reply_body, trace_id, created_at, updated_at, completed_at, replay_until, remember_until) \
+             {many} INSERT INTO operations (tenant_id, operation_id, client_id, command, idempotency_key, status, response_status, response_content_type, response_body, trace_id, created_at, updated_at, completed_at, replay_until, retain_until) \
              SELECT 'busy', 'm' || n, 'c', 'orders.create', 'k' || n, 'succeeded', 201, 'application/json', '{{}}', '', {now}, {now}, {now}, {now}, {now} FROM n; \
              ANALYZE"
         ));

@@ -85,7 +85,7 @@ pub const SHIPMENT: &str = r#"{"orderId":"{orderId}","externalShipmentId":"OUT/1
 pub const CANCEL_IN_ERP: Call = post("/v1/cancellations", r#"{"orderId":"{orderId}"}"#);
 /// The unresolved operation that a command of manual resolution works on.
 pub const UNRESOLVED: &str = "UPDATE operations SET status = 'unresolved', completed_at = NULL WHERE operation_id = '{operationId}'; \
-     UPDATE outbox SET state = 'parked' WHERE operation_id = '{operationId}'";
+     UPDATE outbox SET state = 'dead_letter' WHERE operation_id = '{operationId}'";
 
 /// The tenant of the order of the step before has an ERP that accepts every message.
 pub const WITH_SANDBOX: &str = "INSERT INTO connections (tenant_id, destination, kind, options, created_at, updated_at) \

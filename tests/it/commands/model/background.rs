@@ -154,7 +154,7 @@ impl Runner<'_, '_> {
             return;
         };
         export.state = if status == "rejected" {
-            "refused"
+            "rejected"
         } else {
             "delivered"
         };
@@ -163,7 +163,7 @@ impl Runner<'_, '_> {
             messages
                 .iter_mut()
                 .filter(of_order)
-                .for_each(|message| message.state = "parked");
+                .for_each(|message| message.state = "dead_letter");
         }
         order.status = status;
         order.version += 1;

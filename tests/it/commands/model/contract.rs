@@ -90,9 +90,9 @@ impl Claim {
             .find(|message| message.operation == self.operation);
         match message.map(|message| message.state) {
             Some("waiting") => ("processing", None),
-            Some("parked") => ("unresolved", None),
+            Some("dead_letter") => ("unresolved", None),
             Some("withdrawn") => ("failed", Some("OrderWithdrawn")),
-            Some("refused") => ("failed", Some("RefusedByErp")),
+            Some("rejected") => ("failed", Some("RejectedByErp")),
             _ => ("succeeded", None),
         }
     }

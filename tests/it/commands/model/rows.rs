@@ -53,9 +53,9 @@ const TABLES: [Table; 10] = [
             status,
             error,
             order_id,
-            reply_status,
-            reply_body,
-            has_digests = "CASE WHEN member_digests IS NULL THEN 0 ELSE 1 END",
+            response_status,
+            response_body,
+            has_digests = "CASE WHEN field_digests IS NULL THEN 0 ELSE 1 END",
         ],
         expected: operations,
     },
@@ -208,8 +208,8 @@ fn operations(from: &Expected<'_>) -> Vec<Value> {
         let (Outcome::Done { order, .. } | Outcome::Rejected { order, .. }) = &claim.outcome;
         json!({"client_id": from.names.clients[scope.client], "command": scope.command.name(),
             "idempotency_key": scope.key, "operation_id": claim.operation, "status": status, "error": error,
-            "order_id": order, "reply_status": claim.first.status.as_u16(),
-            "reply_body": (!claim.is_body_dropped).then(|| claim.first.text()),
+            "order_id": order, "response_status": claim.first.status.as_u16(),
+            "response_body": (!claim.is_body_dropped).then(|| claim.first.text()),
             "has_digests": i32::from(!claim.is_body_dropped)})
     })
     .collect()

@@ -70,7 +70,7 @@ pub struct Message {
     pub order: String,
     pub kind: &'static str,
     pub position: i64,
-    /// `waiting`, `withdrawn`, `delivered`, `refused`, or `parked` behind an export that was
+    /// `waiting`, `withdrawn`, `delivered`, `rejected`, or `dead_letter` behind an export that was
     /// rejected.
     pub state: &'static str,
 }
@@ -246,7 +246,7 @@ impl Tenant {
         } else {
             // What was held back when the ERP rejected the order comes after the new export.
             let held_back =
-                |message: &&mut Message| message.order == id && message.state == "parked";
+                |message: &&mut Message| message.order == id && message.state == "dead_letter";
             self.messages
                 .iter_mut()
                 .filter(held_back)
@@ -292,7 +292,7 @@ impl Tenant {
         if not_asked {
             let waits = |message: &&mut Message| {
                 message.order == order
-                    && ["waiting", "parked"].contains(&message.state)
+                    && ["waiting", "dead_letter"].contains(&message.state)
                     && message.kind != A_MAIL
             };
             self.messages

@@ -123,7 +123,7 @@ async fn rejection_is_final_only_after_a_permission_check() {
     for (rejections, right, meaning) in [
         (1, lacks, Err("misconfigured")),
         (1, Action::Execute, Ok(())),
-        (2, Action::Execute, Err("refused")),
+        (2, Action::Execute, Err("rejected")),
         (0, lacks, Ok(())),
     ] {
         let odoo = FakeOdoo::start();

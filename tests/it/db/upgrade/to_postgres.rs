@@ -30,7 +30,7 @@ const MORE_ROWS: &str = r"
         VALUES ('acme', 'woocommerce/sk', FALSE, '2027-01-02 10:00:00', 0, '2027-01-02 10:00:00');
     INSERT INTO recipients (tenant_id, address, channel, desk_url, next_check_at, error, allow_private)
         VALUES ('acme', '\N', 'webhook', '', '2999-01-01 00:00:00', ' Žofia 🙂 \n' || char(9, 13, 10) || '\. ', TRUE);
-    UPDATE api_keys SET last_used_on = '2027-01-02 10:11:12.5';
+    UPDATE api_keys SET last_used_at = '2027-01-02 10:11:12.5';
 ";
 
 /// Gives the database to a role that is no superuser, and returns that role's URL.

@@ -280,7 +280,10 @@ fn the_error_response_is_short_for_any_body_in_matrix() {
     let violations = rejected(&order_of_lines(&lines));
     let last = violations.last().expect("there are violations");
     // Every line lacks its quantity and its name, and there are too many of them.
-    assert_eq!((last.pointer.as_str(), last.code), ("", code::MORE_FAULTS));
+    assert_eq!(
+        (last.pointer.as_str(), last.code),
+        ("", code::MORE_VIOLATIONS)
+    );
     assert_eq!(
         last.message,
         format!(

@@ -48,7 +48,7 @@ impl<'a> Process<'a> {
     }
 
     fn has_failed(&self) -> bool {
-        self.world.count("connections WHERE poll_fault IS NOT NULL") == 1
+        self.world.count("connections WHERE poll_error IS NOT NULL") == 1
     }
 }
 

@@ -152,7 +152,7 @@ fn lines_and_shipments_together_show_every_difference_in_goods() {
         ("", json!({"lines": lines(2, 0), "shipments": [parcel("A", 2)]}), "ship A(2), shortfall, [goods]"),
         ("", json!({"lines": lines(0, 4), "shipments": []}), "excess, [goods]"),
         ("", json!({"lines": [], "shipments": []}), "shortfall, [goods]"),
-        ("", json!({"lines": returned, "shipments": [parcel("A", 3)]}), "ship A(3) last, return, unsettled_return, [goods]"),
+        ("", json!({"lines": returned, "shipments": [parcel("A", 3)]}), "ship A(3) last, return, outstanding_return, [goods]"),
         ("pay, refund 1", json!({"lines": lines(2, 0), "shipments": [parcel("A", 2)]}), "ship A(2) last, [goods]"),
     ]);
 }
@@ -247,7 +247,7 @@ fn a_cancelled_sale_cancels_its_order_only_if_neither_side_has_a_shipment() {
         ("", json!({"status": "cancelled", "lines": lines(2, 0), "shipments": []}), "cancelled_sale, [goods]"),
         ("", json!({"status": "cancelled", "shipments": [parcel("A", 2)]}), "ship A(2), cancelled_sale, []"),
         ("post 2", json!({"status": "cancelled", "shipments": []}), "cancelled_sale, []"),
-        ("post 2", json!({"status": "cancelled", "lines": all_back, "shipments": [parcel("A", 2)]}), "return, cancelled_sale, unsettled_return, [goods]"),
+        ("post 2", json!({"status": "cancelled", "lines": all_back, "shipments": [parcel("A", 2)]}), "return, cancelled_sale, outstanding_return, [goods]"),
     ]);
 }
 

@@ -30,7 +30,7 @@ on_either_database! {
             assert_eq!((world.count("orders"), codes(&world)), (5, vec!["order_not_listed".to_owned(); 3]));
         }
         assert!(text(&world).contains("between 2026-12-17 07:00 and 2026-12-17 07:20 UTC"));
-        assert_eq!(world.count("shops WHERE catch_up_fault IS NULL"), 1);
+        assert_eq!(world.count("shops WHERE poll_error IS NULL"), 1);
 
         // The cursor is far behind the order 1004 by now.
         api.with(|api| api.crashes_on = vec![1001]);
@@ -48,7 +48,7 @@ on_either_database! {
         api.script("/wp-json/wc/v3/orders", &[Action::Page(500); 2]);
         for _ in 0..2 {
             poll(&world).await;
-            assert_eq!((world.count("shops WHERE catch_up_fault LIKE '%crashed%'"), codes(&world)), (1, Vec::new()));
+            assert_eq!((world.count("shops WHERE poll_error LIKE '%crashed%'"), codes(&world)), (1, Vec::new()));
         }
 
         api.with(|api| api.crashes_on.clear());
@@ -65,6 +65,6 @@ on_either_database! {
         });
         poll(&world).await;
         assert_eq!(world.count("orders WHERE status = 'cancelled'"), 1);
-        assert_eq!(world.count("shops WHERE catch_up_fault LIKE '%for the order 1000%'"), 1);
+        assert_eq!(world.count("shops WHERE poll_error LIKE '%for the order 1000%'"), 1);
     }
 }

@@ -12,7 +12,7 @@ use support::world::{World, on_either_database};
 const GOLDEN: &str = include_str!("golden.txt");
 
 /// The fingerprint shows the body of a new order. Other bodies hold its random id.
-const COMMANDS: &str = "SELECT command, idempotency_key, reply_status, \
+const COMMANDS: &str = "SELECT command, idempotency_key, response_status, \
     CASE WHEN command = 'orders.create' THEN ( \
         SELECT fingerprint FROM claims WHERE claims.operation_id = operations.operation_id \
     ) ELSE ( \
@@ -48,7 +48,7 @@ async fn replay(world: &World, title: &str) {
                 ["command", "idempotency_key", "body"].map(|name| row[name].as_str().unwrap_or(""));
             let line = format!(
                 "  {command} {key} {} {}",
-                row["reply_status"],
+                row["response_status"],
                 order_id.replace_all(body, "ord_…")
             );
             writeln!(actual, "{}", line.trim_end()).expect("a string grows");

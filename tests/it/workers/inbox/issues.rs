@@ -245,7 +245,7 @@ on_either_database! {
         relay.drain(&world).await;
         work(&world, &inbox(&world, &[])).await;
         assert!(has(&world, "cancel_rejected"), "{:?}", codes(&world));
-        assert_eq!(["orders_stuck", "orders_stuck_refunds"].map(|name| figure(&world, name)), [Some(1), Some(0)]);
+        assert_eq!(["orders_issues", "orders_issues_refunds"].map(|name| figure(&world, name)), [Some(1), Some(0)]);
     }
 
     async fn money_that_the_erp_rejects_is_listed_once(world: World) {
@@ -259,7 +259,7 @@ on_either_database! {
         }
         work(&world, &inbox(&world, &[])).await;
         assert_eq!(codes(&world), Vec::<String>::new());
-        assert_eq!(["orders_stuck", "orders_stuck_refunds"].map(|name| figure(&world, name)), [Some(2), Some(1)]);
+        assert_eq!(["orders_issues", "orders_issues_refunds"].map(|name| figure(&world, name)), [Some(2), Some(1)]);
     }
 
     /// The shop lets staff edit an order, and customers pay a second time, while it is 'pending'.

@@ -76,7 +76,7 @@ on_either_database! {
         assert_eq!(page["issues"][0]["orderId"], world.rows("SELECT order_id FROM orders")[0]["order_id"]);
         let decision = json!({"outcome": "done", "reason": "credit note 118"});
         desk.post(&format!("/v1/issues/{name}/resolve"), "done", &decision).await.expect(200);
-        let written = world.rows("SELECT target_operation_id, client_id, decision, reason FROM interventions");
+        let written = world.rows("SELECT target_operation_id, client_id, decision, reason FROM audit_log");
         let expected = json!({"target_operation_id": name, "client_id": "anna", "decision": "done", "reason": "credit note 118"});
         assert_eq!(written, [expected]);
 

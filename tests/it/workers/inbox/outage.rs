@@ -258,7 +258,7 @@ on_either_database! {
         let meanwhile = async {
             meet(&gate).await;
             // What `shop set --from` writes. The command itself would wait at the gate.
-            world.database().execute("UPDATE shops SET seen_until = '2026-12-17 00:00:00', next_look_at = '2000-01-01 00:00:00'");
+            world.database().execute("UPDATE shops SET seen_until = '2026-12-17 00:00:00', next_poll_at = '2000-01-01 00:00:00'");
             meet(&gate).await;
         };
         tokio::join!(inbox.poll_once(), meanwhile).0.expect("the database works");

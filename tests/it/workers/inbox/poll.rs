@@ -251,7 +251,7 @@ pub(super) fn order(number: usize, modified: &str) -> Value {
 pub(super) async fn poll(world: &World) {
     world
         .database()
-        .execute("UPDATE shops SET next_look_at = '2000-01-01 00:00:00'");
+        .execute("UPDATE shops SET next_poll_at = '2000-01-01 00:00:00'");
     let inbox = inbox(world, &[SECRET, KEY]);
     inbox.poll_once().await.expect("the database works");
     work(world, &inbox).await;
@@ -259,7 +259,7 @@ pub(super) async fn poll(world: &World) {
 
 pub(super) fn is_polled_soon(world: &World) -> bool {
     world.count(&format!(
-        "shops WHERE next_look_at < {}",
+        "shops WHERE next_poll_at < {}",
         crate::workers::retention::clock_plus(world.database(), 120)
     )) == 1
 }
@@ -295,7 +295,7 @@ on_either_database! {
         api.with(|api| (api.orders, api.unrouted) = (Vec::new(), "1001"));
         poll(&world).await;
         assert_eq!(world.rows("SELECT external_order_id AS id FROM issues"), [json!({"id": "1002"})]);
-        assert_eq!(world.count("shops WHERE catch_up_fault LIKE '%404%'"), 1);
+        assert_eq!(world.count("shops WHERE poll_error LIKE '%404%'"), 1);
     }
 
     async fn poll_recovers_lost_webhooks_without_duplicates(world: World) {
@@ -334,7 +334,7 @@ on_either_database! {
         // The first 150 were changed in one second, as by a click on many.
         let moment = |number| if number < 150 { "2026-12-17T07:00:00" } else { "2026-12-17T07:00:09" };
         api.with(|api| api.orders = (0..230).map(|number| order(number, moment(number))).collect());
-        world.database().execute("UPDATE shops SET next_look_at = '2000-01-01 00:00:00'");
+        world.database().execute("UPDATE shops SET next_poll_at = '2000-01-01 00:00:00'");
         inbox(&world, &[SECRET, KEY]).poll_once().await.expect("the database works");
         assert_eq!(world.count("inbox_events"), 230);
 
@@ -346,7 +346,7 @@ on_either_database! {
         // A slow shop has sixty pages of one moment.
         world.database().execute("UPDATE shops SET page_size = 5");
         api.with(|api| api.orders.extend((231..531).map(|number| order(number, "2026-12-17T07:00:20"))));
-        world.database().execute("UPDATE shops SET next_look_at = '2000-01-01 00:00:00'");
+        world.database().execute("UPDATE shops SET next_poll_at = '2000-01-01 00:00:00'");
         inbox(&world, &[SECRET, KEY]).poll_once().await.expect("the database works");
         assert_eq!(world.count("inbox_events"), 531);
     }
@@ -371,7 +371,7 @@ on_either_database! {
         let asked = ["--secret-env", SECRET.0, "--url", &url, "--api-key-env", KEY.0];
         let output = process::run(world.database().url(), &[&set[..], &asked].concat(), &[SECRET, KEY, FAST[0]]);
         assert!(output.status.success(), "{output:?}");
-        world.database().execute("UPDATE shops SET seen_until = '2026-12-17 06:00:00', next_look_at = '2000-01-01 00:00:00'");
+        world.database().execute("UPDATE shops SET seen_until = '2026-12-17 06:00:00', next_poll_at = '2000-01-01 00:00:00'");
 
         let gate = Arc::new(Barrier::new(2));
         for (api, count) in [(&api, 100), (&other, 1)] {
@@ -397,8 +397,8 @@ on_either_database! {
             poll(&world).await;
             assert_eq!((world.count("inbox_events"), is_polled_soon(&world)), (0, true), "{words}");
             let shops = desk.get("/v1/connections").await.expect(200).json()["shops"].clone();
-            assert_eq!((&shops[0]["channel"], &shops[0]["faults"][0]["way"]), (&json!(CHANNEL), &json!("catch_up")));
-            assert!(shops[0]["faults"][0]["reason"].as_str().is_some_and(|reason| reason.contains(words)), "{shops}");
+            assert_eq!((&shops[0]["channel"], &shops[0]["errors"][0]["way"]), (&json!(CHANNEL), &json!("poll")));
+            assert!(shops[0]["errors"][0]["reason"].as_str().is_some_and(|reason| reason.contains(words)), "{shops}");
         }
         assert_eq!(world.rows("SELECT page_size FROM shops"), [json!({"page_size": 6})], "a slow shop is asked for less");
         api.with(|api| api.hook_status = "disabled");
@@ -406,7 +406,7 @@ on_either_database! {
         assert_eq!((world.count("orders"), is_polled_soon(&world)), (1, true), "nothing else brings its news");
         assert_eq!(world.rows("SELECT page_size FROM shops"), [json!({"page_size": 100})], "until all is read");
         let shops = desk.get("/v1/connections").await.expect(200).json()["shops"].clone();
-        let faults = shops[0]["faults"].as_array().expect("a list").iter().map(|fault| fault["way"].clone());
+        let faults = shops[0]["errors"].as_array().expect("a list").iter().map(|fault| fault["way"].clone());
         assert_eq!(faults.collect::<Vec<_>>(), [json!("webhook")], "the shop has switched it off");
 
         let place = ["shop", "check", "--tenant", TENANT, "--channel", CHANNEL];
@@ -458,7 +458,7 @@ on_either_database! {
         let check = ["shop", "check", "--tenant", TENANT, "--channel", CHANNEL];
         let output = process::run(world.database().url(), &check, &[SECRET, KEY, FAST[0]]);
         assert!(String::from_utf8_lossy(&output.stdout).contains("set the variable ORDERS_SECRET_WOO_API"), "{output:?}");
-        assert!(figure(&world, "orders_shop_fault_since_timestamp_seconds") > Some(0));
+        assert!(figure(&world, "orders_shop_error_since_timestamp_seconds") > Some(0));
     }
 
     async fn first_day_applies_to_the_purchase_date(world: World) {

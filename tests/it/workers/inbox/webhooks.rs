@@ -32,7 +32,7 @@ on_both_databases! {
 
     async fn a_webhook_of_a_copy_of_the_shop_only_triggers_a_poll(world: World) {
         let shop = connect(&world, &Scripted::<Api>::start());
-        world.database().execute("UPDATE shops SET next_look_at = '2999-01-01 00:00:00'");
+        world.database().execute("UPDATE shops SET next_poll_at = '2999-01-01 00:00:00'");
         let mut cancel = Capture::signed("order.updated", &Capture::read("05e").json());
         cancel.headers.push(("X-WC-Webhook-Source".to_owned(), "https://staging.shop.example/".to_owned()));
         shop.try_send(&cancel).await.expect(200);
@@ -40,7 +40,7 @@ on_both_databases! {
         eventually(Duration::from_mins(1), "a poll", async || is_polled_soon(&world).then_some(())).await;
         shop.send("05e").await;
         assert_eq!(world.count("inbox_events"), 1, "the shop itself is heard");
-        world.database().execute("UPDATE shops SET catch_up_fault = 'it answers 429', next_look_at = '2999-01-01 00:00:00'");
+        world.database().execute("UPDATE shops SET poll_error = 'it answers 429', next_poll_at = '2999-01-01 00:00:00'");
         shop.try_send(&cancel).await.expect(200);
         assert_eq!(world.count("inbox_events"), 1, "a failed poll does not let the copy in");
         let pool = Pool::single(&relay_config(world.database(), &[]).database, Duration::from_secs(10));
@@ -49,17 +49,17 @@ on_both_databases! {
         missed.write(&pool).await.expect("the database answers");
         assert!(!is_polled_soon(&world), "the shop keeps its pause");
         // The poll that ends the fault may have begun before the webhook.
-        world.database().execute("UPDATE shops SET catch_up_fault = NULL");
+        world.database().execute("UPDATE shops SET poll_error = NULL");
         eventually(Duration::from_mins(1), "a further poll", async || is_polled_soon(&world).then_some(())).await;
     }
 
     async fn shop_set_clears_errors_of_old_settings(world: World) {
         Woo::connect(&world);
-        world.database().execute("UPDATE shops SET webhook_fault = 'no variable', catch_up_fault = 'no answer'");
+        world.database().execute("UPDATE shops SET webhook_error = 'no variable', poll_error = 'no answer'");
         Woo::set_by_cli(&world, &[], &[]);
-        assert_eq!(world.count("shops WHERE webhook_fault IS NOT NULL AND catch_up_fault IS NULL"), 1, "no poll would find it again");
+        assert_eq!(world.count("shops WHERE webhook_error IS NOT NULL AND poll_error IS NULL"), 1, "no poll would find it again");
         Woo::set_by_cli(&world, &["--url", "https://shop.example", "--api-key-env", KEY.0], &[KEY]);
-        assert_eq!(world.count("shops WHERE webhook_fault IS NULL"), 1);
+        assert_eq!(world.count("shops WHERE webhook_error IS NULL"), 1);
     }
 
     async fn sanitised_body_does_not_grow(world: World) {
@@ -96,9 +96,9 @@ on_both_databases! {
         assert_eq!(shop.try_send(&large).await.expect(413).error(), "PayloadTooLarge");
         shop.path = format!("{}0", shop.path);
         assert_eq!(shop.try_send(&good).await.expect(404).error(), "RouteNotFound");
-        let faults = world.rows("SELECT webhook_fault FROM shops");
-        assert!(faults[0]["webhook_fault"].as_str().is_some_and(|fault| fault.contains("Invalid webhook signature")), "{faults:?}");
-        world.database().execute("UPDATE shops SET webhook_fault = NULL, webhook_fault_since = NULL");
+        let faults = world.rows("SELECT webhook_error FROM shops");
+        assert!(faults[0]["webhook_error"].as_str().is_some_and(|fault| fault.contains("Invalid webhook signature")), "{faults:?}");
+        world.database().execute("UPDATE shops SET webhook_error = NULL, webhook_error_since = NULL");
         assert_eq!(world.database().everything(), before);
     }
 
@@ -129,9 +129,9 @@ on_both_databases! {
         assert!(list.contains(&format!("{TENANT}\t{CHANNEL}\twoocommerce\t{}\tpaused ", shop.path)), "{list}");
         shop.send("01b").await;
         assert_eq!(world.count("inbox_events"), 1, "a paused shop does not notice");
-        world.database().execute("UPDATE shops SET next_look_at = '2999-01-01 00:00:00'");
+        world.database().execute("UPDATE shops SET next_poll_at = '2999-01-01 00:00:00'");
         assert!(run(&[&["shop", "resume"], &place[..]].concat()).0 && is_polled_soon(&world));
-        assert!(run(&["shop", "list"]).1.ends_with("\tworking\n"));
+        assert!(run(&["shop", "list"]).1.ends_with("\tactive\n"));
         assert!(!world.database().everything().values().flatten().any(|row| row.contains("heslo")));
 
         let set = |channel, secret| run(&["shop", "set", "--tenant", TENANT, "--kind", "woocommerce", "--channel", channel, "--secret-env", secret]);

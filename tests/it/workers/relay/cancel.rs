@@ -100,7 +100,7 @@ on_either_database! {
         let (status, cancelling) = cancel(&shop, &order_id).await;
         assert_eq!(status, "cancelling");
         relay.drain(&world).await;
-        assert_eq!(operation(&shop, &operation_id).await["error"], "RefusedByErp");
+        assert_eq!(operation(&shop, &operation_id).await["error"], "RejectedByErp");
         assert_eq!(operation(&shop, &cancelling).await["status"], "succeeded");
         assert_eq!((order(&shop, &order_id).await["status"].clone(), erp.cancelled().len()), (json!("cancelled"), 0));
     }

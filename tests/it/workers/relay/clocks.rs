@@ -39,7 +39,7 @@ on_both_databases! {
         let (_, operation_id) = create(&shop, "1").await;
         assert_eq!(relay.step().await, 1);
         world.database().execute(
-            "UPDATE outbox SET next_attempt_at = '2100-01-01 00:00:00', spent_since = '2099-12-31 00:00:00'; \
+            "UPDATE outbox SET next_attempt_at = '2100-01-01 00:00:00', failing_since = '2099-12-31 00:00:00'; \
              UPDATE connections SET paused_until = '2100-01-01 00:00:00'",
         );
         assert_eq!(relay.step().await, 0);

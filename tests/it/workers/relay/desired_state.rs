@@ -284,12 +284,12 @@ on_both_databases! {
         assert_eq!(trade.newest_state().await, "order.held: 2 wait");
 
         // A backup from before the hold knows neither its sequence nor its version.
-        world.database().execute("UPDATE orders SET last_state_number = 0, version = 2");
+        world.database().execute("UPDATE orders SET last_sequence = 0, version = 2");
         trade.ask("release").await.expect(200);
         assert_eq!(trade.newest_state().await, "order.released: 2 ship");
 
         // The last command had a clock that was years ahead.
-        world.database().execute("UPDATE orders SET last_state_number = 4000000000000000");
+        world.database().execute("UPDATE orders SET last_sequence = 4000000000000000");
         trade.ask("hold").await.expect(200);
         trade.deliver().await;
         assert_eq!(trade.messages()[3]["desired"]["sequence"], 4_000_000_000_000_001_i64);
@@ -396,7 +396,7 @@ on_either_database! {
         trade.erp.script(&[Step::AcceptThenCut]);
         trade.relay.step().await;
 
-        world.database().execute("UPDATE outbox SET state = 'parked'");
+        world.database().execute("UPDATE outbox SET state = 'dead_letter'");
         assert_eq!(trade.put(&mugs(3)).await.error(), "OrderNotReplaceable");
 
         world.database().execute("UPDATE outbox SET state = 'waiting'");
@@ -433,7 +433,7 @@ on_either_database! {
         trade.erp.script(&[Step::Reject("both mugs are packed")]);
         let edit = trade.put(&with_note).await.expect(200);
         trade.deliver().await;
-        assert_eq!(trade.result_of(&edit).await, "RefusedByErp");
+        assert_eq!(trade.result_of(&edit).await, "RejectedByErp");
         assert_eq!(trade.issues(), ["change_rejected"]);
 
         // The receiver accepts these without the edit that they carry again.
@@ -608,7 +608,7 @@ on_either_database! {
         trade.deliver().await;
 
         // The backup has the order, but not the sequence of its edit.
-        world.database().execute("UPDATE orders SET last_state_number = 0");
+        world.database().execute("UPDATE orders SET last_sequence = 0");
         trade.mark_restored();
         trade.pay(10).await;
 

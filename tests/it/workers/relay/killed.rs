@@ -78,7 +78,7 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT outcome FROM attempts"), [json!({"outcome": null})]);
         // The silent one was this ERP all the time, so that a look there says enough.
         connect(&world, TENANT, &erp, "lookup");
-        world.database().execute("UPDATE outbox SET elsewhere = 0");
+        world.database().execute("UPDATE outbox SET destination_changed = 0");
         assert_next_relay_recovers(&world, &erp, &shop, &operation_id).await;
         // The next one cannot know how far it had come, and looks first: at once, and after the
         // settle window.

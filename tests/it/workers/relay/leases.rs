@@ -98,7 +98,7 @@ on_both_databases! {
     }
 
     async fn late_success_is_recorded_if_no_lookup_exists(world: World) {
-        for (name, state) in [("1", "parked"), ("2", "leased")] {
+        for (name, state) in [("1", "dead_letter"), ("2", "leased")] {
             let (erp, slow) = (FakeErp::start(), ManualRelay::new(&world, &[]));
             let shop = shop_with(&world, &erp, "hold");
             erp.script(&[Step::HangThenAccept]);
@@ -343,7 +343,7 @@ on_postgres! {
         age_where(world.database(), FORGOTTEN, "idempotency_key = 'key-old'");
         // An answer that is a year overdue would look like a clock that jumped, and the cleaner
         // would wait.
-        world.database().execute("UPDATE operations SET replay_until = remember_until");
+        world.database().execute("UPDATE operations SET replay_until = retain_until");
         world.database().execute(
             "CREATE FUNCTION doze() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(3600); RETURN OLD; END $$; \
              CREATE TRIGGER doze BEFORE DELETE ON claims FOR EACH ROW WHEN (OLD.client_id <> '') EXECUTE FUNCTION doze()",

@@ -295,7 +295,7 @@ impl Scenario<'_> {
         let silent = self.rows(&format!(
             "SELECT m.kind, m.state, p.status FROM outbox m JOIN operations p \
              ON p.tenant_id = m.tenant_id AND p.operation_id = m.operation_id WHERE m.tenant_id = '{tenant}' AND \
-             (m.state IN ('waiting', 'leased') AND p.status <> 'processing' OR m.state = 'parked' AND p.status <> 'unresolved')"
+             (m.state IN ('waiting', 'leased') AND p.status <> 'processing' OR m.state = 'dead_letter' AND p.status <> 'unresolved')"
         ));
         if !silent.is_empty() {
             return Err(format!(
@@ -384,7 +384,7 @@ impl Scenario<'_> {
 
     fn was_decided(&self, id: &Value) -> bool {
         let decisions = format!(
-            "SELECT i.operation_id FROM interventions i JOIN operations p ON p.tenant_id = i.tenant_id \
+            "SELECT i.operation_id FROM audit_log i JOIN operations p ON p.tenant_id = i.tenant_id \
              AND p.operation_id = i.operation_id WHERE p.order_id = {}",
             quoted(id)
         );
@@ -415,7 +415,7 @@ impl Scenario<'_> {
                 .await;
             }
             if issues.is_empty() {
-                let open = "SELECT kind, state FROM outbox WHERE state IN ('waiting', 'leased', 'parked') AND tenant_id =";
+                let open = "SELECT kind, state FROM outbox WHERE state IN ('waiting', 'leased', 'dead_letter') AND tenant_id =";
                 let open = self.rows(&format!("{open} '{}'", self.tenant));
                 return if open.is_empty() {
                     Ok(())

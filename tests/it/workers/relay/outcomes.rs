@@ -48,7 +48,7 @@ on_either_database! {
     async fn second_lookup_is_at_window_end_regardless_of_backoff(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_RETRY_BASE", "1m"), ("ORDERS_RETRY_CAP", "1d")]));
         create(&shop_with(&world, &erp, "lookup"), "1").await;
-        world.database().execute("UPDATE outbox SET unknown_since = created_at, spent = 15");
+        world.database().execute("UPDATE outbox SET unknown_since = created_at, counted_attempts = 15");
         assert_eq!(relay.step().await, 1);
         let soon = crate::workers::retention::clock_plus(world.database(), 122);
         assert_eq!(world.count(&format!("outbox WHERE state = 'waiting' AND next_attempt_at < {soon}")), 1);
@@ -331,7 +331,7 @@ on_either_database! {
         let parameters = json!({"orderId": order_id, "items": [{"sku": "ABC", "qty": 2}]});
         let reserved = shop.post("/v1/reservations", "r", &parameters).await.expect(201).json();
         relay.drain(&world).await;
-        assert_eq!(operation(&shop, &operation_id).await["error"], "RefusedByErp");
+        assert_eq!(operation(&shop, &operation_id).await["error"], "RejectedByErp");
         let held = || world.rows("SELECT released_at IS NULL AS held FROM reservations")[0]["held"].clone();
         assert!(held() == 1 || held() == true, "it may be corrected: {}", held());
         let path = format!("/v1/reservations/{}/release", reserved["reservationId"].as_str().expect("an id"));
@@ -355,7 +355,7 @@ on_either_database! {
         let paid = shop.post("/v1/payments", "pay-1", &payment).await.expect(201).json();
         relay.drain(&world).await;
         let rejected = operation(&shop, first["operationId"].as_str().expect("an id")).await;
-        assert_eq!((&rejected["status"], &rejected["error"]), (&json!("failed"), &json!("RefusedByErp")));
+        assert_eq!((&rejected["status"], &rejected["error"]), (&json!("failed"), &json!("RejectedByErp")));
         assert_eq!(rejected["erp"]["attempts"][0]["detail"], "the ERP returned 422: the ERP's own words");
         assert_eq!(order(&shop, "web-1").await["status"], "rejected");
         // The money was paid all the same: an operator sees it.

@@ -57,7 +57,7 @@ on_either_database! {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         create(&shop, "good").await;
-        world.database().execute("UPDATE outbox SET attempts = 50, spent = 2; UPDATE connections SET failures = 5");
+        world.database().execute("UPDATE outbox SET attempts = 50, counted_attempts = 2; UPDATE connections SET failures = 5");
         erp.always("web/bad", Step::Status(401));
         create(&shop, "bad").await;
         for _ in 0..2 {
@@ -122,7 +122,7 @@ on_either_database! {
         erp.always("web/1", Step::Busy("0"));
         let (_, operation_id) = create(&shop, "1").await;
         relay.step().await;
-        world.database().execute("UPDATE outbox SET spent_since = '2000-01-01 00:00:00'");
+        world.database().execute("UPDATE outbox SET failing_since = '2000-01-01 00:00:00'");
         // The pauses are 1, 2, 4, 8 and then 10 ms. Before they are that long, years can only come
         // of a clock that has jumped.
         for status in ["processing", "processing", "processing", "unresolved"] {
@@ -156,8 +156,8 @@ on_either_database! {
         assert_eq!(relay.step().await, 2, "both are under way when the ERP asks for a pause");
         create(&shop, "3").await;
         assert_eq!((relay.step().await, erp.requests("POST").len()), (0, 2), "nothing is sent before the ERP wants it");
-        let resting = world.rows("SELECT pause_reason FROM connections WHERE paused_until > updated_at");
-        assert_eq!(resting, [json!({"pause_reason": "the ERP returned 503"})]);
+        let circuit_open = world.rows("SELECT pause_reason FROM connections WHERE paused_until > updated_at");
+        assert_eq!(circuit_open, [json!({"pause_reason": "the ERP returned 503"})]);
         relay.drain(&world).await;
         assert_eq!(erp.orders().len(), 3);
     }
@@ -170,8 +170,8 @@ on_either_database! {
         relay.step().await;
         let (_, second) = create(&shop, "2").await;
         assert_eq!(relay.step().await, 0, "while it is paused nothing is sent");
-        let paused = world.rows("SELECT pause_reason, spent FROM connections, outbox WHERE position = 1");
-        assert_eq!(paused[0]["spent"], 0);
+        let paused = world.rows("SELECT pause_reason, counted_attempts FROM connections, outbox WHERE position = 1");
+        assert_eq!(paused[0]["counted_attempts"], 0);
         let reason = paused[0]["pause_reason"].as_str().expect("a pause has a reason");
         assert!(reason.starts_with("the ERP returned 401: the ERP's own words; check that both sides have the same secret"), "{reason}");
         make_due(&world);
@@ -219,11 +219,11 @@ on_either_database! {
             assert_eq!(relay.step().await, under_way);
             let reason = world.rows("SELECT pause_outcome FROM connections");
             assert_eq!(reason, [json!({"pause_outcome": "misconfigured"})], "the cause is stored");
-            let resting = shop.get("/v1/connections").await.expect(200).json()["connections"][0].clone();
+            let circuit_open = shop.get("/v1/connections").await.expect(200).json()["connections"][0].clone();
             let instant = |value: &Value| chrono::DateTime::parse_from_rfc3339(value.as_str().expect("a text")).expect("an instant");
             #[expect(clippy::disallowed_methods, reason = "the pause is compared with the displayed time")]
-            let left = instant(&resting["nextAttemptAt"]) - chrono::Utc::now().fixed_offset();
-            assert!(left <= chrono::TimeDelta::seconds(most), "{resting}");
+            let left = instant(&circuit_open["nextAttemptAt"]) - chrono::Utc::now().fixed_offset();
+            assert!(left <= chrono::TimeDelta::seconds(most), "{circuit_open}");
             make_due(&world);
         }
         relay.drain(&world).await;
@@ -313,7 +313,7 @@ on_either_database! {
         for chunk in 0..25 {
             join_all((0..20).map(|number| create_owned(&shop, chunk * 20 + number))).await;
         }
-        world.database().execute("UPDATE outbox SET attempts = 1, spent = 1, last_outcome = 'not_delivered'");
+        world.database().execute("UPDATE outbox SET attempts = 1, counted_attempts = 1, last_outcome = 'not_delivered'");
         let relays: Vec<ManualRelay> = (0..3).map(|_| ManualRelay::new(&world, &[("ORDERS_RELAY_PARALLEL", "16")])).collect();
         let attempts = join_all(relays.iter().map(async |relay| {
             let mut attempts = 0;

@@ -35,7 +35,7 @@ on_either_database! {
         assert_eq!(left, [untouched("elsewhere"), untouched("to the ERP")]);
 
         // No read fails on them, whether or not they are dead letters.
-        for state in ["waiting", "parked"] {
+        for state in ["waiting", "dead_letter"] {
             world.database().execute(&format!("UPDATE outbox SET state = '{state}' WHERE message_id IN ('to the ERP', 'elsewhere')"));
             world.database().execute("UPDATE operations SET status = 'unresolved' WHERE command = 'orders.create'");
             for path in ["/v1/connections", "/v1/operations", "/v1/issues", &format!("/v1/operations/{first_operation}"), &format!("/v1/orders/{first}/history")] {

@@ -344,7 +344,7 @@ on_either_database! {
         sold.step().await;
         let later = format!("outbox WHERE state = 'waiting' AND next_attempt_at > {}", crate::workers::retention::clock_plus(world.database(), 60));
         assert_eq!((world.count(&later), world.count("connections WHERE paused_until IS NOT NULL")), (1, 0));
-        world.database().execute("UPDATE outbox SET spent_since = '2026-12-17 06:00:00' WHERE state = 'waiting'");
+        world.database().execute("UPDATE outbox SET failing_since = '2026-12-17 06:00:00' WHERE state = 'waiting'");
         sold.step().await;
         let later = format!("outbox WHERE next_attempt_at > {}", crate::workers::retention::clock_plus(world.database(), 600));
         assert_eq!(world.count(&later), 1, "each try may mail the customer");
@@ -362,7 +362,7 @@ on_either_database! {
         for _ in 0..3 {
             sold.step().await;
         }
-        assert_eq!((sold.shop.requests("PUT order"), world.count("outbox WHERE state = 'waiting' AND spent = 1")), (3, 1));
+        assert_eq!((sold.shop.requests("PUT order"), world.count("outbox WHERE state = 'waiting' AND counted_attempts = 1")), (3, 1));
     }
 
     async fn firewall_200_loses_no_shipment(world: World) {
@@ -453,7 +453,7 @@ on_either_database! {
 
         let all = sold.erp.get("/v1/connections").await.expect(200).json()["connections"].take();
         let states = [2, 3].map(|at| json!([all[at]["destination"], all[at]["state"]]));
-        assert_eq!(states, [json!(["shop:web", "working"]), json!(["shop:woocommerce/sk", "resting"])]);
+        assert_eq!(states, [json!(["shop:web", "healthy"]), json!(["shop:woocommerce/sk", "circuit_open"])]);
         assert!(page_at(&world, "/desk").await.contains("the key lacks the permission Read/Write"));
         let mut db = order_service::db::Db::open(&relay_config(world.database(), &[]).database).expect("it takes connections");
         let readings = order_service::workers::collector::read(&mut db).expect("the database works");

@@ -184,7 +184,7 @@ on_either_database! {
         }
         let waiting = operation(&shop, &operation_id).await;
         assert_eq!((&waiting["status"], outcomes(&waiting)), (&json!("processing"), vec!["not_delivered".to_owned(); 30]));
-        world.database().execute("UPDATE outbox SET spent_since = '2000-01-01 00:00:00', attempts = 100");
+        world.database().execute("UPDATE outbox SET failing_since = '2000-01-01 00:00:00', attempts = 100");
         make_due(&world);
         relay.step().await;
         assert_eq!(operation(&shop, &operation_id).await["status"], "unresolved");
@@ -242,7 +242,7 @@ on_either_database! {
         connect(&world, TENANT, &erp, "lookup");
         // The version before called an operation final before its message was.
         world.database().execute(
-            "UPDATE operations SET status = 'succeeded', completed_at = created_at, replay_until = created_at, remember_until = created_at",
+            "UPDATE operations SET status = 'succeeded', completed_at = created_at, replay_until = created_at, retain_until = created_at",
         );
         age_where(world.database(), FORGOTTEN, &format!("operation_id = '{operation_id}'"));
         // Who needs the key forgets it.

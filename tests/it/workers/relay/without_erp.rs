@@ -170,7 +170,7 @@ on_either_database! {
         relay.step().await;
         // The same connection once more changes nothing.
         connect(&world, TENANT, &before, "resend");
-        assert_eq!(world.rows("SELECT SUM(elsewhere) AS marked FROM outbox")[0]["marked"], json!(0));
+        assert_eq!(world.rows("SELECT SUM(destination_changed) AS marked FROM outbox")[0]["marked"], json!(0));
 
         let set = ["erp", "set", "--tenant", TENANT, "--kind", "webhook", "--url", &after.url(), "--secret-env", SECRET.0, "--unknown-outcome", "resend"];
         let told = process::run(world.database().url(), &set, &[SECRET, ("ORDERS_ERP_ALLOW_PRIVATE", "on")]);

@@ -29,7 +29,7 @@ fn give_to(database: &Database, tenant: &str, prefix: &str) {
 
 fn bodies_kept(world: &World) -> usize {
     world
-        .rows("SELECT 1 AS kept FROM operations WHERE reply_body IS NOT NULL")
+        .rows("SELECT 1 AS kept FROM operations WHERE response_body IS NOT NULL")
         .len()
 }
 
@@ -120,7 +120,7 @@ on_both_databases! {
         database.execute(&format!("UPDATE operations SET replay_until = {}", crate::workers::retention::clock_plus(&database, 7 * DAY)));
         seed(&database, "old", 1, -DAY, -60);
         eventually(LIMIT, "a sweep", async || (database.rows("SELECT command FROM claims").len() == 3).then_some(())).await;
-        assert_eq!(database.rows("SELECT reply_body FROM operations WHERE reply_body IS NOT NULL").len(), 3);
+        assert_eq!(database.rows("SELECT response_body FROM operations WHERE response_body IS NOT NULL").len(), 3);
     }
 
     async fn a_restart_does_not_reset_the_grace_period(world: World) {

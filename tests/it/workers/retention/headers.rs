@@ -10,13 +10,13 @@ on_both_databases! {
     async fn responses_carry_the_expiry_in_database_time(world: World) {
         let shop = shop_without_erp(&world);
         let bad = json!({"currency": "EUR", "items": []});
-        for (key, body, status) in [("made", order(Some("1")), 201), ("refused", bad, 400), ("rules", order(Some("1")), 409)] {
+        for (key, body, status) in [("made", order(Some("1")), 201), ("rejected", bad, 400), ("rules", order(Some("1")), 409)] {
             let first = shop.post("/v1/orders", key, &body).await.expect(status);
             let end = epoch(world.database(), "replay_until", key);
             assert_eq!(expires(&first), end, "{key}");
             // Whole seconds of two instants that lie a whole number of seconds apart.
             assert_eq!(end - epoch(world.database(), "completed_at", key), 7 * DAY, "{key}");
-            assert_eq!(epoch(world.database(), "remember_until", key) - end, 393 * DAY, "{key}");
+            assert_eq!(epoch(world.database(), "retain_until", key) - end, 393 * DAY, "{key}");
             let made = world.rows(&format!(
                 "SELECT 1 AS made FROM operations WHERE idempotency_key = '{key}' AND completed_at <= {} \
                  AND completed_at > {}",
@@ -49,7 +49,7 @@ on_both_databases! {
         let shop = shop_without_erp(&world);
         shop.post("/v1/orders", "key-1", &order(Some("1"))).await.expect(201);
         world.database().execute(
-            "UPDATE operations SET status = 'processing', completed_at = NULL, replay_until = NULL, remember_until = NULL",
+            "UPDATE operations SET status = 'processing', completed_at = NULL, replay_until = NULL, retain_until = NULL",
         );
         age(world.database(), 100 * DAY);
         let before = now(world.database());

@@ -137,9 +137,9 @@ on_both_databases! {
             plans.push((statement, plan));
         }
         for (start, index) in [
-            ("SELECT EXISTS", "operations_by_remember_until"),
+            ("SELECT EXISTS", "operations_by_retain_until"),
             ("SELECT EXISTS", "operations_by_replay_until"),
-            ("SELECT operations.client_id", "operations_by_remember_until"),
+            ("SELECT operations.client_id", "operations_by_retain_until"),
             ("SELECT claims.idempotency_key", "claims"),
             ("SELECT operations.operation_id", "operations_by_replay_until"),
             ("DELETE FROM claims", "claims"),

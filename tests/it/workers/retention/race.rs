@@ -76,7 +76,7 @@ on_both_databases! {
         let shop = shop_without_erp(&world);
         let rounds = matrix::cases(ROUNDS) as usize;
         make_old_orders(&world, &shop, rounds).await;
-        let forgotten = in_the_cleaners_order(&world, "remember_until", 1);
+        let forgotten = in_the_cleaners_order(&world, "retain_until", 1);
         let expired = in_the_cleaners_order(&world, "replay_until", 0);
         assert_eq!((forgotten.len(), expired.len()), (rounds / 2, rounds / 2));
 
@@ -99,7 +99,7 @@ on_both_databases! {
             match batch.expect("the batch is done") {
                 Some(Batch { step: SweepStep::Keys, rows, .. }) => keys += rows,
                 Some(Batch { step: SweepStep::Bodies, rows, .. }) => bodies += rows,
-                Some(Batch { step: SweepStep::Deliveries, .. }) | None => {}
+                Some(Batch { step: SweepStep::WebhookEvents, .. }) | None => {}
             }
             let error = if number % 2 == 0 { "IdempotencyKeyExpired" } else { "DuplicateOrder" };
             for answer in [first, second] {
@@ -117,8 +117,8 @@ on_both_databases! {
         assert_eq!((world.count("orders"), world.count("claims"), world.count("operations")), (rows, rows, rows));
         assert_eq!(world.count("outbox"), 0);
         let count = |condition: &str| world.rows(&format!("SELECT 1 AS found FROM operations WHERE {condition}")).len();
-        assert_eq!(count("status = 'succeeded' AND reply_body IS NULL"), rounds / 2);
-        assert_eq!(count("error = 'DuplicateOrder' AND reply_body IS NOT NULL"), rounds / 2);
+        assert_eq!(count("status = 'succeeded' AND response_body IS NULL"), rounds / 2);
+        assert_eq!(count("error = 'DuplicateOrder' AND response_body IS NOT NULL"), rounds / 2);
         assert_whole(world.database());
     }
 
@@ -131,7 +131,7 @@ on_both_databases! {
         seed(world.database(), "old", 1_000, -DAY, -60);
         let left = || world.rows(
             "SELECT 1 AS found FROM operations WHERE operation_id LIKE 'op_old%' \
-             OR (operation_id LIKE 'op_spent%' AND reply_body IS NOT NULL)",
+             OR (operation_id LIKE 'op_spent%' AND response_body IS NOT NULL)",
         ).len();
         let mut made = 0;
         eventually(Duration::from_mins(5), "the cleaner to have done everything", async || {

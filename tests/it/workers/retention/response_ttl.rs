@@ -39,10 +39,10 @@ on_both_databases! {
         );
 
         let before = ask().await;
-        let bodies = "SELECT reply_body, member_digests FROM operations WHERE reply_body IS NOT NULL";
+        let bodies = "SELECT response_body, field_digests FROM operations WHERE response_body IS NOT NULL";
         assert_eq!(world.rows(bodies).len(), 1);
         assert_eq!(sweep(world.database(), 500).len(), 1);
-        let kept = "SELECT 1 AS kept FROM operations WHERE reply_body IS NOT NULL OR member_digests IS NOT NULL";
+        let kept = "SELECT 1 AS kept FROM operations WHERE response_body IS NOT NULL OR field_digests IS NOT NULL";
         assert_eq!(world.rows(kept).len(), 0);
         assert_eq!(ask().await, before);
 
@@ -99,7 +99,7 @@ on_both_databases! {
         // no body.
         let shop = shop_without_erp(&world);
         shop.post("/v1/orders", "key-1", &order(Some("1"))).await.expect(201);
-        world.database().execute("UPDATE operations SET reply_body = NULL, member_digests = NULL");
+        world.database().execute("UPDATE operations SET response_body = NULL, field_digests = NULL");
         let expired = shop.post("/v1/orders", "key-1", &order(Some("1"))).await.expect(409);
         assert_eq!(expired.error(), "IdempotencyKeyExpired");
         conflict(&shop, "key-1").await;
@@ -110,7 +110,7 @@ on_both_databases! {
         let shop = shop_without_erp(&world);
         let first = shop.post("/v1/orders", "key-1", &order(Some("1"))).await.expect(201);
         world.database().execute(
-            "UPDATE operations SET status = 'processing', completed_at = NULL, replay_until = NULL, remember_until = NULL",
+            "UPDATE operations SET status = 'processing', completed_at = NULL, replay_until = NULL, retain_until = NULL",
         );
         age(world.database(), 10 * FORGOTTEN);
         assert_eq!(sweep(world.database(), 500), []);

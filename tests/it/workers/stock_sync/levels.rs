@@ -85,13 +85,13 @@ on_either_database! {
         assert_eq!(level(&client).await, ["10", "0", "0", "10"]);
 
         world.database().execute(
-            "INSERT INTO interventions (tenant_id, operation_id, target_operation_id, client_id, decision, trace_id, created_at) \
+            "INSERT INTO audit_log (tenant_id, operation_id, target_operation_id, client_id, decision, trace_id, created_at) \
              SELECT tenant_id, 'decision', operation_id, client_id, 'delivered', '', updated_at FROM orders",
         );
         assert_eq!(level(&client).await, ["10", "2", "0", "8"]);
         // The operation of the report stands in for a reopening that has completed since.
         world.database().execute(
-            "DELETE FROM interventions; UPDATE operations SET command = 'orders.reopen', \
+            "DELETE FROM audit_log; UPDATE operations SET command = 'orders.reopen', \
              order_id = (SELECT order_id FROM orders) WHERE command = 'stock.put'",
         );
         assert_eq!(level(&client).await, ["10", "2", "0", "8"]);

@@ -52,7 +52,7 @@ on_both_databases! {
         let path = format!("/desk/issues/{}/resolve", values(&page, "issue")[0]);
         operator.post(&path, &approve).await.expect(303);
         assert_eq!((fixture.round().await, fixture.price(1)), (None, json!("1000.00")));
-        assert_eq!(world.count("interventions WHERE decision = 'answer'"), 2);
+        assert_eq!(world.count("audit_log WHERE decision = 'answer'"), 2);
 
         let writes = fixture.store.requests(PRICE_WRITE);
         assert_eq!((fixture.round().await, fixture.store.requests(PRICE_WRITE), world.count("issues")), (None, writes, 0));

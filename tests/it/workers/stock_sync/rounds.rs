@@ -190,8 +190,8 @@ on_either_database! {
         assert_eq!(fixture.quantity(1), 9);
         assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 9));
         for (state, change) in [
-            ("parked", "UPDATE operations SET status = 'unresolved'"),
-            ("refused", "UPDATE orders SET status = 'rejected'"),
+            ("dead_letter", "UPDATE operations SET status = 'unresolved'"),
+            ("rejected", "UPDATE orders SET status = 'rejected'"),
         ] {
             world.database().execute(&format!("UPDATE outbox SET state = '{state}'; {change}"));
             assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 9), "{state}");

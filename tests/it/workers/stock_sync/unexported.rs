@@ -52,7 +52,7 @@ on_either_database! {
         });
         fixture.round().await;
         world.database().execute(
-            "UPDATE outbox SET state = 'parked' WHERE kind = 'order.amended'; \
+            "UPDATE outbox SET state = 'dead_letter' WHERE kind = 'order.amended'; \
              UPDATE operations SET status = 'unresolved' WHERE command = 'orders.amend'",
         );
         assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 7));

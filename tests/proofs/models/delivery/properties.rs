@@ -137,7 +137,7 @@ fn cases() -> Vec<Property<Protocol>> {
             state.message.place == Place::DeadLetter
         }),
         Property::sometimes(
-            "it is parked although the ERP has it",
+            "it is a dead letter although the ERP has it",
             |_, state: &State| state.message.place == Place::DeadLetter && state.erp.orders == 1,
         ),
     ]

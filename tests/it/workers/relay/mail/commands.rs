@@ -121,7 +121,7 @@ on_either_database! {
         let order_id = order(&shop, "1").await;
         let (message_id, operation_id) = ask(&shop, "m", &order_id, "order-confirmation").await;
         let seen = [
-            world.rows("SELECT reply_body FROM operations WHERE command = 'messages.send'")[0].to_string(),
+            world.rows("SELECT response_body FROM operations WHERE command = 'messages.send'")[0].to_string(),
             format!("{:?}", world.rows("SELECT message_id, order_id, template, locale, status FROM messages")),
             shop.get(&format!("/v1/messages/{message_id}")).await.expect(200).text(),
             shop.get(&format!("/v1/operations/{operation_id}")).await.expect(200).text(),

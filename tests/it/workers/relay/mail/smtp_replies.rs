@@ -78,7 +78,10 @@ async fn smtp_replies_are_classified() {
             Step::Reply(Phase::Recipient, "450 greylisted"),
             "unavailable",
         ),
-        (Step::Reply(Phase::Recipient, "550 no such user"), "refused"),
+        (
+            Step::Reply(Phase::Recipient, "550 no such user"),
+            "rejected",
+        ),
         (
             Step::Reply(Phase::Recipient, "530 log in first"),
             "misconfigured",
@@ -107,7 +110,7 @@ async fn smtp_replies_are_classified() {
         ),
         (
             Step::Reply(Phase::Recipient, "554 5.7.1 Recipient address rejected"),
-            "refused",
+            "rejected",
         ),
         (
             Step::Reply(Phase::Recipient, "550 Sender verify failed"),
@@ -128,17 +131,17 @@ async fn smtp_replies_are_classified() {
             Step::Reply(Phase::Content, "554 5.3.0 Error: queue file write error"),
             "unavailable",
         ),
-        (Step::Reply(Phase::Content, "552 5.3.4 too big"), "refused"),
+        (Step::Reply(Phase::Content, "552 5.3.4 too big"), "rejected"),
         (
             Step::Reply(Phase::Recipient, "552 5.2.2 Mailbox is over quota"),
-            "refused",
+            "rejected",
         ),
         (
             Step::Reply(
                 Phase::Recipient,
                 "550 5.1.1 User unknown in relay recipient table",
             ),
-            "refused",
+            "rejected",
         ),
         (
             Step::Reply(Phase::Recipient, "550 Outgoing mail has been suspended"),
@@ -146,7 +149,7 @@ async fn smtp_replies_are_classified() {
         ),
         (
             Step::Reply(Phase::Content, "554 5.7.1 Message rejected by policy"),
-            "refused",
+            "rejected",
         ),
         (Step::Cut(Phase::Recipient), "not_delivered"),
         (Step::Hang(Phase::Recipient), "not_delivered"),
@@ -154,12 +157,12 @@ async fn smtp_replies_are_classified() {
         (Step::Reply(Phase::Data, "554 no"), "unavailable"),
         (
             Step::Reply(Phase::Data, "554 no valid recipients"),
-            "refused",
+            "rejected",
         ),
         (Step::Reply(Phase::Data, "250 ok"), "not_delivered"),
         (Step::Cut(Phase::Data), "not_delivered"),
         (Step::Reply(Phase::Content, "452 disk full"), "unavailable"),
-        (Step::Reply(Phase::Content, "554 spam"), "refused"),
+        (Step::Reply(Phase::Content, "554 spam"), "rejected"),
         (Step::Reply(Phase::Content, "gibberish"), "unknown"),
         (Step::Cut(Phase::Content), "unknown"),
         (Step::Hang(Phase::Content), "unknown"),
@@ -271,7 +274,7 @@ async fn recipient_is_redacted_from_replies() {
         .await;
     assert_eq!(
         meaning(&abroad),
-        "refused",
+        "rejected",
         "the server takes ASCII only: {abroad:?}"
     );
     assert_eq!(server.mails().len(), 0);
@@ -344,7 +347,7 @@ on_either_database! {
         relay.drain(&world).await;
         assert_eq!(stands(&shop, &message_id, &operation_id).await, ("failed".into(), "failed".into()));
         let failed = operation(&shop, &operation_id).await;
-        assert_eq!((&failed["error"], &failed["mail"]["state"]), (&json!("RefusedByMailServer"), &json!("refused")));
+        assert_eq!((&failed["error"], &failed["mail"]["state"]), (&json!("RejectedByMailServer"), &json!("rejected")));
         assert_eq!(failed["mail"]["attempts"][0]["detail"], "the mail server replied 550: no such user");
         assert_eq!(world.rows("SELECT * FROM orders"), orders);
         assert_eq!(server.conversations(), 1);
