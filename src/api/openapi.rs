@@ -54,7 +54,6 @@ mod webhooks;
         refunds::return_refund,
         shipments::create_shipment,
         shipments::track_shipment,
-        shipments::put_shipment,
         shipments::get_shipment,
         stock::put_stock,
         stock::get_stock,

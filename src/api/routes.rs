@@ -50,7 +50,6 @@ fn endpoints() -> Vec<Endpoint> {
         post("/v1/refunds/{refundId}/return", refunds::return_refund),
         post("/v1/shipments", shipments::create_shipment),
         put("/v1/shipments", shipments::track_shipment),
-        put("/v1/shipments/{shipmentId}", shipments::put_shipment),
         get("/v1/shipments/{shipmentId}", shipments::get_shipment),
         put("/v1/stock/{sku}", stock::put_stock),
         get("/v1/stock/{sku}", stock::get_stock),

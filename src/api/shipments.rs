@@ -20,7 +20,6 @@ use super::http::reader::Reader;
 use super::state::AppState;
 use crate::body::Body;
 use crate::commands::create_shipment::{CreateShipment, shipment_path};
-use crate::commands::put_shipment::PutShipment;
 use crate::commands::track_shipment::TrackShipment;
 use crate::db::{self, DbError};
 use crate::idempotency::response::operation_path;
@@ -85,41 +84,11 @@ pub async fn create_shipment(
 /// Replace a shipment's tracking data
 ///
 /// Replaces the carrier, tracking number, tracking URL and shipping time. Omitted fields are
-/// cleared. `items` and `externalShipmentId` cannot change. If anything changed, the order gets a
-/// new `ETag` and a connected shop is notified.
-#[utoipa::path(
-    put,
-    path = "/v1/shipments/{shipmentId}",
-    operation_id = "shipmentsPut",
-    tag = "shipments",
-    params(("shipmentId" = String, Path, description = "The shipment id."), IdempotencyHeaders),
-    request_body(
-        content = PutShipment,
-        example = json!({
-            "carrier": "DHL",
-            "trackingNumber": "JD014600003SE",
-            "trackingUrl": "https://carrier.example/JD014600003SE",
-        }),
-    ),
-    responses(
-        (status = 200, description = "Tracking data stored.", body = TrackingUpdated, example = result_example),
-        PutShipmentErrors,
-    ),
-    security(("apiKey" = ["shipments:write"])),
-)]
-pub async fn put_shipment(
-    app: Data<AppState>,
-    request: Idempotent<PutShipment>,
-) -> Result<CommandResponse, ApiError> {
-    request.submit(&app).await
-}
-
-/// Replace a shipment's tracking data, by the ERP's ids
+/// cleared. If anything changed, the order gets a new `ETag` and a connected shop is notified.
 ///
-/// Like `PUT /v1/shipments/{shipmentId}`, but the body names the shipment by its order and its
-/// `externalShipmentId`. With `reference`, an ERP needs none of the service's ids, which change if
-/// the service's database is restored from a backup. If that backup lacks the shipment, the response
-/// is `ShipmentNotFound`: record the shipment again.
+/// The body names the shipment by its order and its `externalShipmentId`. With `reference`, an ERP
+/// needs none of the service's ids, which change if the service's database is restored from a backup.
+/// If that backup lacks the shipment, the response is `ShipmentNotFound`: record the shipment again.
 #[utoipa::path(
     put,
     path = "/v1/shipments",
@@ -180,13 +149,11 @@ pub async fn get_shipment(reader: Reader) -> Result<HttpResponse, ApiError> {
 
 command_schemas! {
     CreateShipment => ShipmentRecorded("shipmentId");
-    PutShipment => TrackingUpdated("shipmentId");
     TrackShipment => ShipmentTracked("shipmentId");
 }
 
 error_responses! {
     CreateShipmentErrors = Command + [OrderNotFound, DuplicateShipment, ShippedTooMuch];
-    PutShipmentErrors = Command + [ShipmentNotFound, OrderClosed];
     TrackShipmentErrors = Command + [OrderNotFound, ShipmentNotFound, OrderClosed];
     GetShipmentErrors = Read + [Forbidden, MalformedRequest, ShipmentNotFound];
 }

@@ -32,7 +32,6 @@ pub mod named_order;
 pub mod pause_connection;
 pub mod precondition;
 pub mod put_order;
-pub mod put_shipment;
 pub mod put_stock;
 pub mod put_stock_levels;
 pub mod record_money;
@@ -70,7 +69,6 @@ pub const SPECS: &[Spec] = &[
     withdraw_refund::WithdrawRefund::SPEC,
     return_refund::ReturnRefund::SPEC,
     create_shipment::CreateShipment::SPEC,
-    put_shipment::PutShipment::SPEC,
     track_shipment::TrackShipment::SPEC,
     create_cancellation::CreateCancellation::SPEC,
     put_stock::PutStock::SPEC,

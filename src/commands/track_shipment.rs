@@ -1,17 +1,21 @@
-//! `shipments.track`: like `shipments.put`, for a shipment that is named by the ERP's own ids.
+//! `shipments.track`: replaces a shipment's tracking data, which carriers often provide later.
 
 use model::shipment::{MAX_SHIPMENT_NAME, MAX_TRACKING_TEXT, MAX_TRACKING_URL, check_tracking_url};
 
+use super::create_shipment::output;
 use super::named_order::{self, MAX_REFERENCE};
-use super::put_shipment::replace_tracking;
-use super::{Command, Method, Spec};
+use super::{Command, Method, Spec, cause, check_message_limit};
 use crate::body::{Body, Instant, Text, Violations};
+use crate::connectors::ShopMessage;
+use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::json::Json;
+use crate::order::lifecycle;
 use crate::problem::{Code, Problem};
-use crate::store::shipment::{self, Tracking};
+use crate::store::order::{self, Change, OrderRow};
+use crate::store::shipment::{self, Shipment, ShipmentRow, Tracking};
 
 crate::body! {
     /// The new tracking data of a shipment.
@@ -42,6 +46,23 @@ fn check(body: &Json, violations: &mut Violations) {
 /// The shipment to update, and its new tracking data.
 #[derive(Clone, Debug)]
 pub struct TrackShipment(ShipmentTracking);
+
+impl TrackShipment {
+    /// The body of a request that gives this tracking data to a shipment of an order.
+    #[must_use]
+    pub fn body(order_id: &OrderId, external_shipment_id: &str, tracking: Tracking) -> Json {
+        let body = ShipmentTracking {
+            order_id: Some(order_id.to_string()),
+            reference: None,
+            external_shipment_id: external_shipment_id.to_owned(),
+            carrier: tracking.carrier,
+            tracking_number: tracking.tracking_number,
+            tracking_url: tracking.tracking_url,
+            shipped_at: tracking.shipped_at,
+        };
+        body.to_json()
+    }
+}
 
 impl Command for TrackShipment {
     const SPEC: Spec = Spec {
@@ -80,4 +101,42 @@ impl Command for TrackShipment {
         };
         replace_tracking(tx, order, known, tracking)
     }
+}
+
+/// Replaces the tracking data of a shipment of a locked order. Notifies the shop if that changes
+/// anything.
+fn replace_tracking(
+    tx: &mut Tx<'_>,
+    order: OrderRow,
+    known: ShipmentRow,
+    tracking: Tracking,
+) -> Result<CommandOutput, CommandError> {
+    let tenant_id = &tx.request.tenant_id;
+    check_message_limit(tx, &order)?;
+
+    let before: Shipment = order::read(&known.document)?;
+    let after = before.clone().with_tracking(tracking);
+    if after == before {
+        return Ok(output(200, known.shipment_id, order.order_id));
+    }
+
+    shipment::replace(tx.db, &known, &after, tx.now)?;
+    order::change(tx.db, tenant_id, &order, &Change::default(), tx.now)?;
+
+    // The old number may still be valid for another shipment of the order.
+    let all = shipment::read(&shipment::of_orders(tx.db, tenant_id, &[&order.order_id])?)?;
+    let replaced = before.tracking_number.filter(|number| {
+        all.iter()
+            .all(|one| one.tracking_number.as_ref() != Some(number))
+    });
+    let message = ShopMessage::TrackingChanged {
+        shipment: after,
+        replaced_tracking_number: replaced,
+    };
+
+    let has_message = lifecycle::notify_shop(tx.db, cause(tx), &order, &message)?;
+    Ok(CommandOutput {
+        has_message,
+        ..output(200, known.shipment_id, order.order_id)
+    })
 }

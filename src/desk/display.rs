@@ -160,6 +160,7 @@ pub fn command(name: &str) -> &str {
         "refunds.return" | "refunds.record_return" => "Return of a refund's money recorded",
         "refunds.create" => "Refund reported",
         "shipments.create" => "Shipment reported",
+        // `shipments.put` is no command any more, but its operations are still stored.
         "shipments.put" | "shipments.track" => "Shipment tracking updated",
         "messages.send" => "Mail requested",
         "reservations.create" => "Stock reserved",

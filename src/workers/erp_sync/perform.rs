@@ -13,7 +13,7 @@ use crate::body::Body;
 use crate::commands::cancelled_at_erp::CancelledAtErp;
 use crate::commands::create_shipment::CreateShipment;
 use crate::commands::fulfil_order::FulfilOrder;
-use crate::commands::put_shipment::{PutShipment, SHIPMENT_ID};
+use crate::commands::track_shipment::TrackShipment;
 use crate::commands::{Command, CommandRequest, Service};
 use crate::db::{self, Db, DbError, Pools, Timestamp};
 use crate::id::OrderId;
@@ -166,7 +166,7 @@ impl Performer<'_> {
                 Ok(rejection.map(|rejection| not_recorded(&number, &rejection)))
             }
             Action::Track(number, tracking) => {
-                let rejection = self.track(ours, &number, &tracking, reason).await?;
+                let rejection = self.track(ours, &number, tracking, reason).await?;
                 Ok(rejection.map(|rejection| not_recorded(&number, &rejection)))
             }
         }
@@ -199,7 +199,7 @@ impl Performer<'_> {
         &self,
         ours: &Ours,
         number: &str,
-        tracking: &Tracking,
+        tracking: Tracking,
         reason: Reason,
     ) -> Result<Option<String>, Problem> {
         let mut shipments = ours.shipments.iter();
@@ -222,11 +222,8 @@ impl Performer<'_> {
         // The time of the last change gives a new key to a tracking number that was reverted.
         let changed = known.updated_at.and_utc().timestamp_micros();
         let name = format!("{}:{number}:{changed}", known.order_id);
-        let request = CommandRequest {
-            parameters: vec![(SHIPMENT_ID.to_owned(), known.shipment_id.clone())],
-            ..with_body(&tracking.to_json())
-        };
-        self.submit::<PutShipment>(&name, request).await
+        let body = TrackShipment::body(&known.order_id, number, tracking);
+        self.submit::<TrackShipment>(&name, with_body(&body)).await
     }
 
     /// Submits a command under a [derived key](derived_key). Returns the reason of a rejection,

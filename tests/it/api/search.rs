@@ -111,7 +111,7 @@ on_both_databases! {
         let payment = json!({"orderId": order_id, "amount": "1", "currency": "RUB", "method": "card", "reference": "pi_3Qx"});
         shop.post("/v1/payments", "p", &payment).await.expect(201);
         let parcel = json!({"orderId": order_id, "externalShipmentId": "OUT/1", "trackingNumber": "JD01, JD02"});
-        let parcel = text(&shop.post("/v1/shipments", "s", &parcel).await.expect(201).json()["shipmentId"]);
+        shop.post("/v1/shipments", "s", &parcel).await.expect(201);
         let values = [
             "ľubomíra šťastná", "ŠŤASTNÁ", "büro gmbh", "Jan van Dijk", "VAN DIJK", "чашка-01", "cart-9", "PI_3QX", "jd02", "WEB-7A",
         ];
@@ -129,8 +129,8 @@ on_both_databases! {
         complete_orders(world.database());
         assert_eq!(names(&world), indexed);
 
-        let corrected = json!({"trackingNumber": "JD03"});
-        support::http::send(shop.command(reqwest::Method::PUT, &format!("/v1/shipments/{parcel}"), "t", &corrected)).await.expect(200);
+        let corrected = json!({"orderId": order_id, "externalShipmentId": "OUT/1", "trackingNumber": "JD03"});
+        support::http::send(shop.command(reqwest::Method::PUT, "/v1/shipments", "t", &corrected)).await.expect(200);
         assert_eq!([found(&shop, "JD01").await.len(), found(&shop, "JD03").await.len()], [0, 1]);
     }
 

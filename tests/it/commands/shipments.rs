@@ -155,8 +155,11 @@ on_both_databases! {
         let warehouse = warehouse(&world);
         let order_id = order(&world).await;
         let made = ship(&warehouse, "s1", &order_id, "OUT/1", &json!(null)).await.expect(201).json();
-        let path = made["links"]["self"].as_str().expect("a path");
-        let put = async |key: &str, body: Value| send(warehouse.command(Method::PUT, path, key, &body)).await;
+        let put = async |key: &str, mut body: Value| {
+            body["orderId"] = json!(order_id);
+            body["externalShipmentId"] = json!("OUT/1");
+            send(warehouse.command(Method::PUT, "/v1/shipments", key, &body)).await
+        };
         let tracking = json!({"carrier": "DHL", "trackingNumber": "JD01", "trackingUrl": "https://carrier.example/JD01"});
         let before = read(&world, &order_id).await.0;
         let said = put("t1", tracking.clone()).await.expect(200).json();
@@ -199,8 +202,9 @@ on_both_databases! {
         let (theirs, unknown) = (other_tenant.get(path).await.expect(404), other_tenant.get("/v1/shipments/shp_0").await);
         assert_eq!(theirs.error(), "ShipmentNotFound");
         assert_eq!(without_request(&theirs), without_request(&unknown.expect(404)));
-        let put = send(other_tenant.command(Method::PUT, path, "t1", &json!({"carrier": "DHL"}))).await.expect(404);
-        assert_eq!(put.error(), "ShipmentNotFound");
+        let tracking = json!({"orderId": order_id, "externalShipmentId": "OUT/1", "carrier": "DHL"});
+        let put = send(other_tenant.command(Method::PUT, "/v1/shipments", "t1", &tracking)).await.expect(404);
+        assert_eq!(put.error(), "OrderNotFound");
         assert_eq!(ship(&other_tenant, "s1", &order_id, "OUT/9", &json!(null)).await.expect(404).error(), "OrderNotFound");
     }
 }

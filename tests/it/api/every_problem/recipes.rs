@@ -544,12 +544,6 @@ pub const REJECTIONS: &[Rejection] = &[
         post("/v1/checks", r#"{"references":[]}"#),
     ),
     rejection(
-        "shipmentsPut",
-        Code::ShipmentNotFound,
-        &[],
-        put("/v1/shipments/nothing", &[], "{}"),
-    ),
-    rejection(
         "stockPut",
         Code::StockBelowReserved,
         &[
@@ -763,11 +757,5 @@ pub const REJECTIONS: &[Rejection] = &[
         Code::OrderClosed,
         &[AN_ORDER, FULL],
         post("/v1/messages", CONFIRM),
-    ),
-    rejection(
-        "shipmentsPut",
-        Code::OrderClosed,
-        &[AN_ORDER, SHIPPED, FULL],
-        put("/v1/shipments/{shipmentId}", &[], "{}"),
     ),
 ];

@@ -223,22 +223,6 @@ pub const RECIPES: &[Recipe] = &[
         rejected: (post("/v1/shipments", SHIPMENT), "DuplicateShipment"),
     },
     Recipe {
-        command: "shipments.put",
-        before: &[
-            Step::Call(post("/v1/orders", ORDER)),
-            Step::Call(post("/v1/shipments", SHIPMENT)),
-        ],
-        call: put(
-            "/v1/shipments/{shipmentId}",
-            &[],
-            r#"{"carrier":"DHL","trackingNumber":"JD01"}"#,
-        ),
-        rejected: (
-            put("/v1/shipments/nothing", &[], r#"{"carrier":"DHL"}"#),
-            "ShipmentNotFound",
-        ),
-    },
-    Recipe {
         command: "shipments.track",
         before: &[
             Step::Call(post("/v1/orders", ORDER)),

@@ -123,6 +123,15 @@ impl<'a> Sold<'a> {
             .json()
     }
 
+    /// Replaces the tracking data of the shipment `name`.
+    async fn track(&self, name: &str, key: &str, mut body: Value) {
+        body["orderId"] = self.order_id.as_str().into();
+        body["externalShipmentId"] = name.into();
+        send(self.erp.command(Method::PUT, "/v1/shipments", key, &body))
+            .await
+            .expect(200);
+    }
+
     /// One piece leaves with its number. The rest leaves without one, gets a wrong one, and then
     /// the right one. No write is answered.
     async fn ships_in_two_parcels(&self) {
@@ -136,16 +145,10 @@ impl<'a> Sold<'a> {
         self.ship("OUT/1", first).await;
         self.relay.drain(self.world).await;
         assert_eq!(self.status(), "processing");
-        let path = text(&self.ship("OUT/2", json!({})).await["links"], "self");
+        self.ship("OUT/2", json!({})).await;
         for number in ["wrong", "N2"] {
-            send(self.erp.command(
-                Method::PUT,
-                &path,
-                number,
-                &json!({"trackingNumber": number}),
-            ))
-            .await
-            .expect(200);
+            self.track("OUT/2", number, json!({"trackingNumber": number}))
+                .await;
         }
         for _ in 0..12 {
             end_settle_window(self.world);
@@ -232,8 +235,7 @@ on_either_database! {
 
         // Staff reopen the order in the shop, and clear the number in the ERP.
         sold.shop.with(|shop| shop.order["status"] = "processing".into());
-        let second = text(&world.rows("SELECT shipment_id FROM shipments ORDER BY external_shipment_id")[1], "shipment_id");
-        send(sold.erp.command(Method::PUT, &format!("/v1/shipments/{second}"), "cleared", &json!({"carrier": "DHL"}))).await.expect(200);
+        sold.track("OUT/2", "cleared", json!({"carrier": "DHL"})).await;
         sold.relay.drain(&world).await;
         assert_eq!(sold.listed("shipment-trackings", "tracking_number"), ["N1"]);
         assert_eq!((sold.status().as_str(), sold.shop.requests("POST notes")), ("processing", 1));
@@ -381,8 +383,8 @@ on_either_database! {
     async fn firewall_200_leaves_no_wrong_tracking_number(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["shipment-trackings"], true).await;
         sold.shop.script("DELETE shipment-trackings", &[Action::Error(200, "a firewall")]);
-        let path = text(&sold.ship("OUT/1", json!({"trackingNumber": "wrong"})).await["links"], "self");
-        send(sold.erp.command(Method::PUT, &path, "right", &json!({"trackingNumber": "N1"}))).await.expect(200);
+        sold.ship("OUT/1", json!({"trackingNumber": "wrong"})).await;
+        sold.track("OUT/1", "right", json!({"trackingNumber": "N1"})).await;
         sold.relay.drain(&world).await;
         assert_eq!(sold.listed("shipment-trackings", "tracking_number"), ["N1"]);
     }
