@@ -2,11 +2,11 @@
 //! without the order's `ETag`.
 
 use actix_web::HttpResponse;
-use model::comparison::{Comparison, Figure};
+use model::comparison::{ComparedPayment, Comparison, Figure};
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
-use utoipa::openapi::ArrayBuilder;
+use utoipa::openapi::{ArrayBuilder, ObjectBuilder};
 
 use super::annotations::errors::error_responses;
 use super::annotations::examples::{ORDER_ID, ORDER_PATH, TIMESTAMP};
@@ -104,8 +104,33 @@ fn figures(doc: &str) -> ArrayBuilder {
 
 struct CheckSchema;
 impl_schema!(CheckSchema, "OrderCheck", |components| {
+    // The payment comes first, because the comparison would otherwise add it with all its fields.
+    for table in [ComparedPayment::SCHEMA, Comparison::SCHEMA] {
+        components.named(table.name, |components| {
+            components.add_fields(ObjectBuilder::new(), table, INTERNAL_FIELDS)
+        });
+    }
+
     schemas::of_struct::<CheckView>().property("comparison", components.output(Comparison::SCHEMA))
 });
+
+/// The fields of a stored comparison that only the next check needs.
+const INTERNAL_FIELDS: &[&str] = &["shippedBefore", "sameCustomer"];
+
+/// Removes the [`INTERNAL_FIELDS`], at any depth.
+fn without_internal_fields(json: Json) -> Json {
+    match json {
+        Json::Array(items) => Json::Array(items.into_iter().map(without_internal_fields).collect()),
+        Json::Object(fields) => Json::Object(
+            fields
+                .into_iter()
+                .filter(|(name, _)| !INTERNAL_FIELDS.contains(&name.as_ref()))
+                .map(|(name, value)| (name, without_internal_fields(value)))
+                .collect(),
+        ),
+        other => other,
+    }
+}
 
 fn find(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<String>, DbError> {
     if order::find(db, tenant_id, order_id)?.is_none() {
@@ -123,6 +148,8 @@ fn find(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<
         }
     }
 
+    let comparison = check.comparison.as_ref().map(Body::to_json);
+
     Ok(Some(to_json(&CheckView {
         order_id: order_id.to_string(),
         verdict: check.verdict.as_str(),
@@ -130,7 +157,7 @@ fn find(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<
         covers,
         not_checked,
         checked_at: check.checked_at.map(db::rfc3339),
-        comparison: check.comparison.as_ref().map(Body::to_json),
+        comparison: comparison.map(without_internal_fields),
         links: Links::default()
             .with("self", format!("{path}/check"))
             .with("order", path),
@@ -159,13 +186,10 @@ fn example() -> Value {
             "lines": [
                 {"lineId": "1", "name": "Mug", "ordered": "2", "credited": "0", "shipped": "2", "returned": "0", "open": "0"},
             ],
-            "payments": [{"name": "pi_3Nk", "shop": "39.9", "erp": "39.9", "sameCustomer": true}],
+            "payments": [{"name": "pi_3Nk", "shop": "39.9", "erp": "39.9"}],
             "notBookedYet": [],
             "unassigned": [],
             "lostInvoices": [],
-            "shippedBefore": [
-                {"saleLine": "57", "lineId": "1", "sku": "MUG", "name": "Mug", "qty": "2", "isKit": false},
-            ],
             "differences": [{"kind": "net_sale", "shop": "39.9", "erp": "35.91"}],
         },
         "links": {"self": format!("{ORDER_PATH}/check"), "order": ORDER_PATH},

@@ -1,4 +1,4 @@
-//! The result of a comparison, in the form in which it is stored and published.
+//! The result of a comparison, in the form in which it is stored. The API publishes most of it.
 
 use rust_decimal::Decimal;
 
