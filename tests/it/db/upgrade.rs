@@ -1,7 +1,7 @@
 //! Upgrades: this version replays and delivers what the saved databases of version 0.4.0 hold.
 //! `upgrade/README.md` describes them. The tests here apply to all of them.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use order_service::app::migrate;
 use reqwest::Method;
@@ -155,36 +155,72 @@ fn the_migrations_neither_open_nor_close_an_issue() {
     }
 }
 
+/// A version refuses a database with a migration that it does not know, unless the name of that
+/// migration calls it compatible. `tests/e2e/odoo/upgrade.rs` asks the real binary.
+#[test]
+fn version_0_4_0_refuses_the_upgraded_database() {
+    let incompatible =
+        "SELECT version FROM __diesel_schema_migrations WHERE version NOT LIKE '%compatible'";
+
+    for dialect in DIALECTS {
+        let known = Saved::CurrentRows.load(dialect).rows(incompatible);
+        let (database, _) = Saved::CurrentRows.upgraded(dialect);
+
+        let applied = database.rows(incompatible);
+        assert!(
+            applied.iter().any(|version| !known.contains(version)),
+            "{applied:?}"
+        );
+    }
+}
+
+#[test]
+fn the_audit_log_keeps_its_entries() {
+    for dialect in DIALECTS {
+        let before = Saved::CurrentRows.load(dialect).count("interventions");
+        let (database, _) = Saved::CurrentRows.upgraded(dialect);
+
+        assert_eq!((before, database.count("audit_log")), (37, 37));
+    }
+}
+
 #[tokio::test]
 async fn open_issues_keep_their_ids_and_codes() {
     for saved in Saved::ALL {
         for dialect in DIALECTS {
+            let before = saved.load(dialect);
             let (database, recording) = saved.upgraded(dialect);
             let service = Process::serve(database.url(), &[]);
 
-            for (tenant, recorded) in recording["issues"].as_object().expect("an object") {
+            for (tenant, old_page) in recording["issues"].as_object().expect("an object") {
                 let operator = caller_of(tenant, &service, &recording);
                 let page = operator.get("/v1/issues?limit=100").await.expect(200);
-                assert_eq!(
-                    open_issues(&page.json()),
-                    open_issues(recorded),
-                    "{saved:?}, {dialect:?}, {tenant}"
-                );
+                let listed = codes_by("issueId", list(&page.json()["issues"]));
+
+                // A payment that waits for a rejected order is not listed beside that rejection.
+                let stored = before.rows(&format!(
+                    "SELECT issue_id, code FROM issues WHERE tenant_id = '{tenant}' \
+                     AND state = 'open' AND code <> 'payment_awaiting_order'"
+                ));
+                let mut expected = codes_by("issue_id", &stored);
+                expected.extend(codes_by("operationId", list(&old_page["stuck"])));
+                assert_eq!(listed, expected, "{saved:?}, {dialect:?}, {tenant}");
+
+                // Version 0.4.0 listed all stored issues of an order under the id of one of them.
+                for entry in list(&old_page["deliveries"]) {
+                    assert!(listed.contains_key(text(&entry["deliveryId"])), "{entry}");
+                }
             }
         }
     }
 }
 
-/// The id and the code of each entry of a page of issues.
-fn open_issues(page: &Value) -> BTreeSet<(String, String)> {
-    let mut issues = BTreeSet::new();
-
-    for (entries, id) in [("stuck", "operationId"), ("deliveries", "deliveryId")] {
-        for entry in list(&page[entries]) {
-            issues.insert((text(&entry[id]).to_owned(), text(&entry["code"]).to_owned()));
-        }
-    }
+/// The code of each issue, by the id that it has in this field.
+fn codes_by(field: &str, issues: &[Value]) -> BTreeMap<String, Value> {
     issues
+        .iter()
+        .map(|issue| (text(&issue[field]).to_owned(), issue["code"].clone()))
+        .collect()
 }
 
 /// A stored value that a migration has failed to rename is an error as soon as its row is read.
