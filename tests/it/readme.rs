@@ -286,13 +286,14 @@ fn readme_shows_the_real_transaction() {
 
 #[test]
 fn changelog_has_the_current_version() {
-    let heading = if env!("CARGO_PKG_VERSION").ends_with("-dev") {
-        "\n## Unreleased\n"
-    } else {
-        concat!("\n## ", env!("CARGO_PKG_VERSION"), " (")
+    let version = env!("CARGO_PKG_VERSION");
+    let heading = match version.strip_suffix("-dev") {
+        Some(next) => format!("\n## {next} (unreleased)\n"),
+        None => format!("\n## {version} ("),
     };
+
     assert!(
-        include_str!("../../CHANGELOG.md").contains(heading),
+        include_str!("../../CHANGELOG.md").contains(&heading),
         "CHANGELOG.md lacks '{}'",
         heading.trim()
     );
