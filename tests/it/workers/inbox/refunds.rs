@@ -39,7 +39,7 @@ on_either_database! {
         api.script("/wp-json/wc/v3/orders/30/refunds", &[Action::Page(503)]);
         poll(&world).await;
         assert_eq!((world.count("refunds"), codes(&world).len()), (0, 2));
-        assert_eq!(["orders_issues", "orders_issues_refunds"].map(|name| figure(&world, name)), [Some(1); 2], "no customer waits");
+        assert_eq!(["orders_issues", "orders_issues_refunds"].map(|name| figure(&world, name)), [Some(2); 2], "no customer waits");
 
         poll(&world).await;
         shop.send("05d").await;
