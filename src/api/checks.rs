@@ -6,7 +6,7 @@ use model::comparison::{ComparedPayment, Comparison, Figure};
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
-use utoipa::openapi::{ArrayBuilder, ObjectBuilder};
+use utoipa::openapi::ArrayBuilder;
 
 use super::annotations::errors::error_responses;
 use super::annotations::examples::{ORDER_ID, ORDER_PATH, TIMESTAMP};
