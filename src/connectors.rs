@@ -3,13 +3,9 @@
 use std::time::Duration;
 
 use connector::erp::bookkeeping::Bookkeeping;
-pub use connector::erp::*;
-pub use connector::http::{self, require_root_certificates, retry_after};
+use connector::erp::{Capabilities, Driver, Gateway, none, sandbox, webhook};
 use connector::shop::ShopConnector;
-pub use connector::shop::ShopMessage;
-pub use connector::{Access, Failure, Receipt};
-use connector::{Secrets, Settings};
-pub use smtp::{Email, KINDS, Mailer, Mailers, SANDBOX, SMTP, Sender};
+use connector::{Access, Failure, Secrets, Settings, http};
 
 use crate::db::{Db, DbError};
 use crate::id::TenantId;

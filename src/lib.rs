@@ -27,4 +27,6 @@ pub mod store;
 pub mod telemetry;
 pub mod workers;
 
-pub use model::{body, email, json, money, token_enum};
+// For `text_enum!`, which expands to it in other crates.
+#[doc(hidden)]
+pub use model::token_enum;

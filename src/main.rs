@@ -149,7 +149,7 @@ fn run(command: Command) -> Result<ExitCode, CliError> {
             | Command::Prices(_)
             | Command::Notify(_)
     ) {
-        order_service::connectors::require_root_certificates()?;
+        connector::http::require_root_certificates()?;
     }
     match command {
         Command::Serve => serve(config)?,

@@ -1,9 +1,9 @@
 //! The error catalogue: every code that a client can receive, with its status, title, retry
 //! behaviour and remedy. Responses, `docs/errors.md` and the OpenAPI spec are generated from it.
 
+use model::body::Violation;
 use serde::{Serialize, Serializer};
 
-use crate::body::Violation;
 use crate::id::OrderId;
 
 /// Whether a retry can succeed.

@@ -2,6 +2,7 @@
 //! checks due, and a repeated request does no harm.
 
 use actix_web::{HttpResponse, web};
+use model::body::{Body, List, Text};
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
@@ -11,7 +12,6 @@ use super::annotations::schemas::{self, SchemaFn, impl_schema, one_of};
 use super::http::body;
 use super::http::error::{ApiError, problem_of};
 use super::http::reader::Reader;
-use crate::body::{Body, List, Text};
 use crate::commands::named_order::MAX_REFERENCE;
 use crate::db::{Db, DbError};
 use crate::id::TenantId;
@@ -22,7 +22,7 @@ use crate::store::order_check::queue;
 /// Each reference is a write, for which the request holds a database connection.
 const MAX_REFERENCES: usize = 100;
 
-crate::body! {
+model::body! {
     /// The orders whose sales have changed.
     struct CheckRequest {
         /// The `reference` of each order, as in its messages.
@@ -63,7 +63,7 @@ pub async fn request_checks(
         config.body_timeout,
     )
     .await?;
-    let sent = crate::json::parse(&sent)
+    let sent = model::json::parse(&sent)
         .map_err(|malformed| Problem::new(Code::MalformedRequest, malformed.to_string()))?;
     let CheckRequest { references } = CheckRequest::parse(&sent).map_err(Problem::invalid)?;
 

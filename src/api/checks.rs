@@ -2,7 +2,9 @@
 //! without the order's `ETag`.
 
 use actix_web::HttpResponse;
+use model::body::Body;
 use model::comparison::{ComparedPayment, Comparison, Figure};
+use model::json::Json;
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
@@ -13,10 +15,8 @@ use super::annotations::examples::{ORDER_ID, ORDER_PATH, TIMESTAMP};
 use super::annotations::schemas::{self, SchemaFn, impl_schema, one_of};
 use super::http::error::ApiError;
 use super::http::reader::{Reader, json_response, to_json};
-use crate::body::Body;
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
-use crate::json::Json;
 use crate::order::verdicts::{self, Checking};
 use crate::problem::{Code, Links};
 use crate::store::order::{self, order_path};

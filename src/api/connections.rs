@@ -58,7 +58,7 @@ error_responses! {
     ListConnectionsErrors = Read + [Forbidden];
 }
 
-crate::token_enum! {
+model::token_enum! {
     /// The health of a connection.
     enum ConnectionState {
         /// Healthy, as far as is known.

@@ -10,6 +10,8 @@ use actix_web::http::header::{CACHE_CONTROL, ContentType, ETAG, EntityTag, Heade
 use actix_web::web::Data;
 use actix_web::{HttpRequest, HttpResponse};
 use diesel::prelude::*;
+use model::body::Body;
+use model::json::Json;
 use model::order::Order;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -33,7 +35,6 @@ use super::http::reader::{Reader, json_response, to_json};
 use super::state::AppState;
 use super::{operations, shipments};
 use crate::api::search::{self, Filter, Keys};
-use crate::body::Body;
 use crate::commands::cancel_order::CancelOrder;
 use crate::commands::create_order::CreateOrder;
 use crate::commands::fulfil_order::FulfilOrder;
@@ -44,7 +45,6 @@ use crate::db::schema::orders;
 use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::response::operation_path;
-use crate::json::Json;
 use crate::on_db;
 use crate::order::ledger;
 use crate::problem::{Code, Links};
@@ -645,7 +645,7 @@ impl Row {
 }
 
 fn parse_stored(document: &str) -> Result<Json, DbError> {
-    crate::json::parse(document.as_bytes())
+    model::json::parse(document.as_bytes())
         .map_err(|error| DbError::Bug(format!("a stored document is not valid JSON: {error}")))
 }
 

@@ -2,6 +2,8 @@
 
 use actix_web::HttpResponse;
 use actix_web::web::Data;
+use model::body::Body;
+use model::json::Json;
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
@@ -16,12 +18,10 @@ use super::http::error::{ApiError, problem_of};
 use super::http::idempotent::{CommandResponse, Idempotent};
 use super::http::reader::Reader;
 use super::state::AppState;
-use crate::body::Body;
 use crate::commands::create_payment::{CreatePayment, payment_path};
 use crate::commands::reverse_payment::ReversePayment;
 use crate::db::{self, DbError};
 use crate::idempotency::response::operation_path;
-use crate::json::Json;
 use crate::problem::{Code, Links};
 use crate::store::order::order_path;
 use crate::store::payment::{self, Payment};
@@ -131,7 +131,7 @@ pub async fn get_payment(reader: Reader) -> Result<HttpResponse, ApiError> {
             "There is no payment with this id.",
         )
         .await?;
-    let content = crate::json::parse(payment.document.as_bytes()).map_err(|_| {
+    let content = model::json::parse(payment.document.as_bytes()).map_err(|_| {
         problem_of(
             &reader.request,
             &DbError::Bug("a stored payment is not valid JSON".to_owned()),

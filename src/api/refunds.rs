@@ -2,6 +2,8 @@
 
 use actix_web::HttpResponse;
 use actix_web::web::Data;
+use model::body::Body;
+use model::json::Json;
 use model::ledger::RefundEntry;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -20,14 +22,12 @@ use super::http::error::{ApiError, problem_of};
 use super::http::idempotent::{CommandResponse, Idempotent};
 use super::http::reader::Reader;
 use super::state::AppState;
-use crate::body::Body;
 use crate::commands::create_refund::{CreateRefund, refund_path};
 use crate::commands::return_refund::ReturnRefund;
 use crate::commands::withdraw_refund::WithdrawRefund;
 use crate::db::{self, Db, DbError};
 use crate::id::TenantId;
 use crate::idempotency::response::operation_path;
-use crate::json::Json;
 use crate::order::ledger;
 use crate::problem::{Code, Links};
 use crate::store::order::order_path;
@@ -174,7 +174,7 @@ pub async fn get_refund(reader: Reader) -> Result<HttpResponse, ApiError> {
             "There is no refund with this id.",
         )
         .await?;
-    let content = crate::json::parse(refund.document.as_bytes()).map_err(|_| {
+    let content = model::json::parse(refund.document.as_bytes()).map_err(|_| {
         problem_of(
             &reader.request,
             &DbError::Bug("a stored refund is not valid JSON".to_owned()),

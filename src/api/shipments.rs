@@ -2,6 +2,8 @@
 
 use actix_web::HttpResponse;
 use actix_web::web::Data;
+use model::body::Body;
+use model::json::Json;
 use model::ledger::{Fulfilment, Ledger};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -18,12 +20,10 @@ use super::http::error::{ApiError, problem_of};
 use super::http::idempotent::{CommandResponse, Idempotent};
 use super::http::reader::Reader;
 use super::state::AppState;
-use crate::body::Body;
 use crate::commands::create_shipment::{CreateShipment, shipment_path};
 use crate::commands::track_shipment::TrackShipment;
 use crate::db::{self, DbError};
 use crate::idempotency::response::operation_path;
-use crate::json::Json;
 use crate::problem::{Code, Links};
 use crate::store::order::order_path;
 use crate::store::shipment::{self, Shipment, ShipmentRow};
@@ -197,7 +197,7 @@ impl ShipmentView {
     pub fn from_row(row: ShipmentRow) -> Result<ShipmentView, DbError> {
         let unreadable = |_| DbError::Bug("a stored shipment is not valid JSON".to_owned());
         Ok(ShipmentView {
-            content: crate::json::parse(row.document.as_bytes()).map_err(unreadable)?,
+            content: model::json::parse(row.document.as_bytes()).map_err(unreadable)?,
             links: Links::default()
                 .with("self", shipment_path(&row.shipment_id))
                 .with("order", order_path(&row.order_id))

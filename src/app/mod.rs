@@ -10,15 +10,18 @@ use actix_cors::Cors;
 use actix_web::dev::{Server, ServerHandle};
 use actix_web::middleware::from_fn;
 use actix_web::{HttpResponse, HttpServer, web};
+use connector::Failure;
+use connector::erp::webhook::receiver_test::{OrderTemplate, ReceiverTest};
+use connector::erp::{Gateway, sandbox};
 use futures_util::FutureExt;
 use futures_util::future::try_join;
+use smtp::Mailers;
 use tokio::sync::oneshot;
 
 use crate::api::http::{limits, trace};
 use crate::api::{self, AppState, Readiness};
 use crate::config::{self, Config, CorsOrigins};
-use crate::connectors::webhook::receiver_test::{OrderTemplate, ReceiverTest};
-use crate::connectors::{self, Failure, Gateway, Gateways, Mailers, sandbox};
+use crate::connectors::Gateways;
 use crate::db::{self, Db, MigrateError, OpenError, Pool, Pools, Usage};
 use crate::id::TenantId;
 use crate::store::api_key::{self, KeyError, SCOPES, last_use, session};
@@ -541,7 +544,7 @@ fn create_demo(config: &Config) -> Result<Option<DemoKeys>, StartError> {
     )?;
     for (destination, kind) in [
         (Destination::Erp, sandbox::KIND),
-        (Destination::Mail, connectors::SANDBOX),
+        (Destination::Mail, smtp::SANDBOX),
     ] {
         relay::connect(&mut db, &Connection::new(DEMO_TENANT, destination, kind))
             .map_err(KeyError::from)?;

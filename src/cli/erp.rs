@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
+use connector::erp::bookkeeping::{self, Bookkeeping};
 use order_service::config::Config;
-use order_service::connectors::bookkeeping::{self, Bookkeeping};
 use order_service::db::{Db, rfc3339};
 use order_service::id::TenantId;
 use order_service::store::connection::{Connection, Destination, find};

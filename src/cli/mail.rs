@@ -2,10 +2,10 @@
 
 use clap::{Args, Subcommand};
 use order_service::config::Config;
-use order_service::connectors::{KINDS, SMTP, Sender};
 use order_service::db::Db;
 use order_service::id::TenantId;
 use order_service::store::connection::{Connection, Destination};
+use smtp::{KINDS, SMTP, Sender};
 
 use super::connection::{self, reject_unsupported};
 use super::{CliError, open_existing};

@@ -5,10 +5,10 @@ use std::process::ExitCode;
 
 use chrono::{DateTime, NaiveDate, NaiveTime};
 use clap::Args;
+use connector::erp::sandbox;
 use indicatif::{ProgressBar, ProgressStyle};
 use order_service::app;
 use order_service::config::Config;
-use order_service::connectors::sandbox;
 use order_service::db::{Pool, Timestamp};
 use order_service::id::TenantId;
 use order_service::store::connection::{self, Destination};

@@ -5,13 +5,13 @@
 //! The inbox submits this command. A client of the API gets the same effect from `orders.put`,
 //! which rejects an amendment that the ERP cannot be sent.
 
+use model::body::Body;
 use model::ledger::LedgerEvent;
 use model::order::Order;
 use model::order::id::ORDER_ID;
 
 use super::create_order::new_order;
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order_output};
-use crate::body::Body;
 use crate::commands::precondition::Precondition;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;

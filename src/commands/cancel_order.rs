@@ -2,12 +2,12 @@
 //! withdrawn in the same transaction. Otherwise a cancellation is queued, which the ERP may
 //! decline.
 
+use connector::erp::Notice;
+use model::body::{Body, Text};
 use model::ledger::{LedgerEvent, StateEvent};
 use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, audit, cause, lock_order, order_output};
-use crate::body::{Body, Text};
-use crate::connectors::Notice;
 use crate::db::DbError;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
@@ -32,7 +32,7 @@ pub struct CancelOrder {
     reason: Option<String>,
 }
 
-crate::body! {
+model::body! {
     /// The body of the command.
     struct Cancellation {
         /// The reason, shown to the ERP's users.

@@ -2,11 +2,11 @@
 //!
 //! This command has no route. The ERP poller submits it.
 
+use model::body::{Body, Empty};
 use model::ledger::{LedgerEvent, StateEvent};
 use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, cause, lock_order, order_output};
-use crate::body::{Body, Empty};
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};

@@ -3,19 +3,19 @@
 //!
 //! Only the desk submits this command. It needs `If-Match`.
 
+use model::body::{Body, Text, Violation, code};
 use model::order::id::ORDER_ID;
 use model::order::{Address, Order};
 
 use super::put_order::PutOrder;
 use super::{Command, Method, Spec, audit, lock_order};
-use crate::body::{Body, Text, Violation, code};
 use crate::commands::precondition::Precondition;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::problem::Problem;
-use crate::store::order::{self};
+use crate::store::order;
 
 /// The corrected address, and the version of the order that it is based on.
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ pub struct CorrectAddress {
     correction: Box<Correction>,
 }
 
-crate::token_enum! {
+model::token_enum! {
     /// One of an order's two addresses.
     pub enum AddressKind {
         /// Where the goods go.
@@ -45,7 +45,7 @@ impl AddressKind {
     }
 }
 
-crate::body! {
+model::body! {
     /// The body of the command.
     struct Correction {
         /// Which address to replace.

@@ -1,17 +1,18 @@
 //! `cancellations.create`: an ERP says that it has cancelled a sale. Unlike `orders.cancel`, this
 //! sends the ERP no message, and needs no scope that could change an order in any other way.
 
+use model::body::{Body, Text};
+
 use super::cancelled_at_erp::record_cancellation;
 use super::named_order::{self, MAX_REFERENCE};
 use super::{Command, Method, Spec};
-use crate::body::{Body, Text};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::problem::{Code, Problem};
 use crate::store::order::Fulfilment;
 
-crate::body! {
+model::body! {
     /// The order whose sale the ERP has cancelled.
     #[rules(named_order::check)]
     struct CancelledSale {

@@ -1,11 +1,11 @@
 //! `orders.create`: stores an order, its lines and its outbox message for the ERP, in the
 //! transaction that claimed the idempotency key.
 
+use model::body::Body;
 use model::order::Order;
 use model::order::id::new_order_id;
 
 use super::{Command, Method, Spec, cause};
-use crate::body::Body;
 use crate::db::DbError;
 use crate::id::OrderId;
 use crate::idempotency::RequestContext;

@@ -1,10 +1,10 @@
 //! `payments.create`: records a full or partial payment. The payment, the order's paid amount and
 //! the outbox message for the ERP commit together.
 
+use model::body::Body;
 use model::ledger::{Ledger, LedgerEvent};
 
 use super::{Command, Method, Spec, cause, check_message_limit, is_from_inbox, lock_order};
-use crate::body::Body;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};

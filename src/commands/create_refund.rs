@@ -1,16 +1,16 @@
 //! `refunds.create`: records money returned to the customer. The refund, the order's refunded
 //! amount and the outbox message for the ERP commit together.
 
+use model::body::{Body, Violations, code};
+use model::json::Json;
 use model::ledger::{Ledger, LedgerEvent};
 use sha2::{Digest, Sha256};
 
 use super::{Command, Method, Spec, cause, is_from_inbox, lock_order};
-use crate::body::{Body, Violations, code};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::json::Json;
 use crate::order::{Update, ledger, lifecycle};
 use crate::outbox;
 use crate::problem::{Code, Links, Problem};

@@ -2,10 +2,10 @@
 //! optional expiry.
 
 use chrono::SubsecRound;
+use model::body::{Body, Instant, List, PositiveDecimal, Text, Violation, Violations, code};
 use model::order::MAX_LINES;
 
 use super::{Command, Method, Spec, lock_order};
-use crate::body::{Body, Instant, List, PositiveDecimal, Text, Violation, Violations, code};
 use crate::db;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
@@ -34,7 +34,7 @@ pub struct CreateReservation {
     expires_at: Option<db::Timestamp>,
 }
 
-crate::body! {
+model::body! {
     /// The body of the command.
     struct Reservation {
         /// The lines to reserve: all or none.

@@ -1,18 +1,18 @@
 //! `shipments.create`: records that all or part of an order has shipped, and notifies the shop.
 
+use connector::shop::ShopMessage;
+use model::body::{Body, Instant, List, Text, Violations};
+use model::json::Json;
 use model::ledger::{Ledger, LedgerEvent};
 use model::order::MAX_LINES;
 use model::shipment::{MAX_SHIPMENT_NAME, MAX_TRACKING_TEXT, MAX_TRACKING_URL, ShippedLine};
 
 use super::named_order::{self, MAX_REFERENCE};
 use super::{Command, Method, Spec, cause};
-use crate::body::{Body, Instant, List, Text, Violations};
-use crate::connectors::ShopMessage;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::json::Json;
 use crate::order::{Update, ledger, lifecycle};
 use crate::problem::{Code, Links, Problem};
 use crate::store::order::{Fulfilment, OrderRow};
@@ -24,7 +24,7 @@ const MAX_SHIPMENTS: usize = 100;
 /// The limit on the total items of an order's partial shipments.
 const MAX_ITEMS: usize = 2_000;
 
-crate::body! {
+model::body! {
     /// A shipment as a client sends it. Its name is that of its schema in the OpenAPI spec.
     #[rules(check)]
     struct Shipment {

@@ -4,12 +4,12 @@
 //! The poll of the ERP submits it too, and so does the inbox when a shipped order can be completed
 //! in the shop only after a later payment or refund.
 
+use connector::shop::ShopMessage;
+use model::body::{Body, Empty};
 use model::ledger::LedgerEvent;
 use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order_output};
-use crate::body::{Body, Empty};
-use crate::connectors::ShopMessage;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};

@@ -1,12 +1,12 @@
 //! `orders.hold` and `orders.release`: stop the goods of an order for now, and let them ship again.
 
+use model::body::{Body, Empty};
 use model::ledger::LedgerEvent;
 use model::order::id::ORDER_ID;
 
 use super::{
     Command, Method, Spec, cause, check_message_limit, is_from_inbox, lock_order, order_output,
 };
-use crate::body::{Body, Empty};
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -23,7 +23,7 @@ pub struct HoldOrder {
 }
 
 // The inbox begins and ends a hold with this one command, and the bodies of its commands are frozen.
-crate::body! {
+model::body! {
     /// The body of the command.
     struct Hold {
         /// Leave this out. `false` ends the hold, as `POST /v1/orders/{orderId}/release` does.

@@ -4,7 +4,8 @@
 //! A command is one file below this module and one line in [`SPECS`]. To execute one, call
 //! [`Service::submit`].
 
-use crate::body;
+use model::body;
+
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};

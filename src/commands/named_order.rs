@@ -3,12 +3,13 @@
 //! After a restore of our database, the shop sends its lost orders again, and they get new ids. The
 //! reference of an order with an `externalOrderId` stays the same, so that is what an ERP should keep.
 
+use model::body::{Violations, code};
+use model::json::Json;
+
 use super::lock_order;
-use crate::body::{Violations, code};
 use crate::id::OrderId;
 use crate::idempotency::response::CommandError;
 use crate::idempotency::tx::Tx;
-use crate::json::Json;
 use crate::problem::{Code, Problem};
 use crate::store::order::{self, OrderRow};
 

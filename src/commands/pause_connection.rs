@@ -3,8 +3,9 @@
 //!
 //! Only the desk submits this command.
 
+use model::body::{Body, Text, Violation, code};
+
 use super::{Command, Method, Spec, audit};
-use crate::body::{Body, Text, Violation, code};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -17,7 +18,7 @@ use crate::store::shop::{self, stock_syncs};
 #[derive(Clone, Debug)]
 pub struct PauseConnection(Pause);
 
-crate::body! {
+model::body! {
     /// The body of the command.
     struct Pause {
         /// The connection, such as `erp` or `stock:woocommerce/sk`.

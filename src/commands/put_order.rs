@@ -3,6 +3,8 @@
 //!
 //! An edit replaces an order that the ERP certainly does not have, and amends any other.
 
+use connector::erp::MessageType;
+use model::body::{Body, Violation};
 use model::ledger::{Fulfilment, Ledger, LedgerEvent};
 use model::order::Order;
 use model::order::diff::{self, ChangedField};
@@ -11,9 +13,8 @@ use model::order::id::{ORDER_ID, may_be_chosen};
 use super::amend_order::amend;
 use super::create_order::{new_order, reject_duplicate, write_order};
 use super::{Command, Method, Spec, cause, check_message_limit, is_from_inbox};
-use crate::body::{Body, Violation};
 use crate::commands::precondition::Precondition;
-use crate::connectors::{self, MessageType};
+use crate::connectors;
 use crate::db::DbError;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;

@@ -1,9 +1,9 @@
 //! `stock.put`: sets the on-hand quantity of a SKU, or reports an ERP's figure for it.
 
+use model::body::{Body, Instant, UnsignedDecimal, Violation, code};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::{Command, Method, Spec};
-use crate::body::{Body, Instant, UnsignedDecimal, Violation, code};
 use crate::db::Timestamp;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -19,7 +19,7 @@ pub struct PutStock {
     as_of: Option<Timestamp>,
 }
 
-crate::body! {
+model::body! {
     /// The body of the command.
     struct StockOnHand {
         /// The quantity in the warehouse, including reserved stock. At most 9 digits before and 6

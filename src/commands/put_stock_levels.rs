@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use model::body::{Body, Instant, List, Text, UnsignedDecimal, Violations, code};
+
 use super::{Command, Method, Spec};
-use crate::body::{Body, Instant, List, Text, UnsignedDecimal, Violations, code};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -20,7 +21,7 @@ pub struct PutStockLevels {
     levels: Vec<NewLevel>,
 }
 
-crate::body! {
+model::body! {
     /// The body of the command.
     struct StockLevels {
         /// The SKUs to set: all or none. Each may occur once, and other SKUs keep their stock.

@@ -4,6 +4,7 @@
 //!
 //! Only the desk submits this command.
 
+use model::body::{Body, PositiveDecimal, SignedDecimal, Text};
 use model::ledger::Ledger;
 use model::order::id::ORDER_ID;
 use model::payment::Reversal;
@@ -13,7 +14,6 @@ use super::create_payment::CreatePayment;
 use super::create_refund::CreateRefund;
 use super::return_refund::ReturnRefund;
 use super::{Command, Method, Spec, audit, lock_order, order_output, reverse_payment};
-use crate::body::{Body, PositiveDecimal, SignedDecimal, Text};
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -32,7 +32,7 @@ pub struct RecordMoney {
     transfer: Transfer,
 }
 
-crate::token_enum! {
+model::token_enum! {
     /// Which way the money went.
     enum Direction {
         /// From the customer.
@@ -44,7 +44,7 @@ crate::token_enum! {
     }
 }
 
-crate::body! {
+model::body! {
     /// The body of the command.
     struct Transfer {
         /// Which way the money went.

@@ -1,8 +1,9 @@
 //! `reservations.release`: makes a reservation's stock available again.
 
+use model::body::{Body, Empty};
+
 use super::create_reservation::reservation_path;
 use super::{Command, Method, Spec};
-use crate::body::{Body, Empty};
 use crate::db;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};

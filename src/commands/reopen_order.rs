@@ -3,6 +3,8 @@
 //!
 //! Released reservations stay released.
 
+use connector::erp::MessageType;
+use model::body::{Body, Empty};
 use model::ledger::{Ledger, LedgerEvent, StateEvent};
 use model::order::id::ORDER_ID;
 
@@ -10,8 +12,6 @@ use super::create_order::new_order;
 use super::{
     Command, Method, Spec, cause, check_message_limit, is_from_inbox, lock_order, order_output,
 };
-use crate::body::{Body, Empty};
-use crate::connectors::MessageType;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};

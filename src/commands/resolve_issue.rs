@@ -1,14 +1,15 @@
 //! An operator resolves one issue that is not a dead letter, such as a webhook event that could not
 //! be applied. The decision goes into the audit log.
 
+use model::body::{Body, Text, Violations, code};
+use model::json::Json;
+
 use super::{Command, Method, Spec, audit, cause, lock_order};
-use crate::body::{Body, Text, Violations, code};
 use crate::connectors;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput, operation_path};
 use crate::idempotency::tx::Tx;
 use crate::issues::{self, Answer, Issue, IssueResolution, StoredIssue, dead_letters, of_erp};
-use crate::json::Json;
 use crate::order::{Update, decision, ledger, questions, review};
 use crate::problem::{Code, Links, Problem};
 use crate::store::audit_log::{self, Entry};
@@ -36,7 +37,7 @@ pub struct ResolveIssue {
     decision: IssueDecision,
 }
 
-crate::token_enum! {
+model::token_enum! {
     /// The action that the operator chose.
     enum IssueAction {
         /// Process the event again.
@@ -52,7 +53,7 @@ crate::token_enum! {
     }
 }
 
-crate::body! {
+model::body! {
     /// The body of the command.
     #[rules(require_fields_of_outcome)]
     struct IssueDecision {

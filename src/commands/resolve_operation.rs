@@ -1,13 +1,14 @@
 //! `operations.resolve`: an operator records the verified outcome of an unresolved operation. The
 //! decision goes into the audit log.
 
+use model::body::{Body, Text, Violation, Violations, code};
+use model::json::Json;
+
 use super::{Command, Method, Spec};
-use crate::body::{Body, Text, Violation, Violations, code};
 use crate::commands::resolution::{self, Decision};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::json::Json;
 use crate::outbox;
 use crate::problem::Problem;
 
@@ -18,7 +19,7 @@ pub struct ResolveOperation {
     resolution: Resolution,
 }
 
-crate::token_enum! {
+model::token_enum! {
     /// The outcome that the operator chose.
     enum OperationOutcome {
         /// The receiver has the message.
@@ -28,7 +29,7 @@ crate::token_enum! {
     }
 }
 
-crate::body! {
+model::body! {
     /// The body of the command.
     #[rules(check_fields_for_outcome)]
     struct Resolution {

@@ -2,9 +2,9 @@
 //! decision goes into the audit log.
 
 use chrono::SubsecRound;
+use model::body::{Body, Instant, Text};
 
 use super::{Command, Method, Spec, check_message_limit};
-use crate::body::{Body, Instant, Text};
 use crate::commands::resolution::{self, Decision};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -18,7 +18,7 @@ pub struct RetryOperation {
     request: Retry,
 }
 
-crate::body! {
+model::body! {
     /// The body of the command.
     struct Retry {
         /// The reason, for the audit log.

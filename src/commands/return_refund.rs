@@ -1,12 +1,12 @@
 //! `refunds.return`: says how the money of a refund went back, or that it has not. That decides
 //! whether the service books its payout, and whether the customer is still owed the money.
 
+use model::body::Body;
 use model::ledger::LedgerEvent;
 use model::refund::ReturnedVia;
 
 use super::create_refund::refund_path;
 use super::{Command, Method, Spec, audit, cause, check_message_limit, lock_order};
-use crate::body::Body;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -24,7 +24,7 @@ pub struct ReturnRefund {
     pub(super) via: ReturnedVia,
 }
 
-crate::token_enum! {
+model::token_enum! {
     /// A [`ReturnedVia`] that is an answer, which `unknown` is not.
     enum KnownReturn {
         /// See [`ReturnedVia::Gateway`].
@@ -38,7 +38,7 @@ crate::token_enum! {
     }
 }
 
-crate::body! {
+model::body! {
     /// The body of the command.
     struct RefundReturn {
         /// How the money went back: `gateway`, `dashboard` (of the payment provider) or `bank`. With

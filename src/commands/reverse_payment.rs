@@ -1,16 +1,16 @@
 //! `payments.reverse`: records a chargeback, a bounced direct debit, or that a payment was recorded
 //! by mistake. The customer owes that money again, and goods that have not left wait.
 
+use model::body::{Body, Violations};
 use model::ledger::LedgerEvent;
+use model::money::Currency;
 use model::payment::Reversal;
 
 use super::create_payment::payment_path;
 use super::{Command, Method, Spec, cause, lock_order};
-use crate::body::{Body, Violations};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::money::Currency;
 use crate::order::{Update, ledger};
 use crate::problem::{Code, Problem};
 use crate::store::order::OrderRow;

@@ -1,14 +1,15 @@
 //! `messages.send`: queues an email to an order's customer. It is rendered here and not by the
 //! relay, so that every attempt sends the same content.
 
+use model::body::{Body, Text};
+use model::json::Json;
+use model::money::exact;
+
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order};
-use crate::body::{Body, Text};
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::json::Json;
-use crate::money::exact;
 use crate::outbox;
 use crate::problem::{Code, Problem};
 use crate::store::mail::recipient::{self, Recipient};
@@ -20,7 +21,7 @@ use crate::store::order;
 #[derive(Clone, Debug)]
 pub struct SendMessage(MessageRequest);
 
-crate::body! {
+model::body! {
     /// The body of the command.
     struct MessageRequest {
         /// The order whose customer receives the email.

@@ -3,10 +3,11 @@
 //!
 //! Only the desk submits this command.
 
+use connector::erp::mapping::Source;
+use model::body::{Body, Text, Violation, code};
+
 use super::{Command, Method, Spec, audit};
-use crate::body::{Body, Text, Violation, code};
 use crate::connectors;
-use crate::connectors::mapping::Source;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -24,7 +25,7 @@ pub struct SetMapping {
     reason: Option<String>,
 }
 
-crate::body! {
+model::body! {
     /// The body of the command.
     struct Mapping {
         /// What to map, such as `sku:MUG-01`, `line:fee` or `tax:DE:19`.

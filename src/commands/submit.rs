@@ -5,6 +5,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use model::json::{self, Json};
+
 use super::Command;
 use crate::commands::key_expiry;
 use crate::commands::limits::{SMALL_BODY, TenantLimits};
@@ -17,7 +19,6 @@ use crate::idempotency::key::IdempotencyKey;
 use crate::idempotency::response::Outcome;
 use crate::idempotency::tx::Tx;
 use crate::idempotency::{self, RequestContext, Retention, claim, difference};
-use crate::json::{self, Json};
 use crate::problem::{Code, Problem, Storage};
 use crate::store::api_key::cache::{self, KeyCache};
 use crate::store::api_key::{Principal, UNKNOWN_KEY};

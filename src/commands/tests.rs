@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use diesel::prelude::*;
+use model::json::parse;
 use tempfile::TempDir;
 
 use super::Command;
@@ -16,7 +17,6 @@ use crate::idempotency::key::IdempotencyKey;
 use crate::idempotency::response::{Outcome, StoredResponse};
 use crate::idempotency::tx::Tx;
 use crate::idempotency::{self, RequestContext, Retention, claim};
-use crate::json::parse;
 use crate::on_db;
 use crate::store::api_key::internal;
 

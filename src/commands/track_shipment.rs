@@ -1,23 +1,23 @@
 //! `shipments.track`: replaces a shipment's tracking data, which carriers often provide later.
 
+use connector::shop::ShopMessage;
+use model::body::{Body, Instant, Text, Violations};
+use model::json::Json;
 use model::shipment::{MAX_SHIPMENT_NAME, MAX_TRACKING_TEXT, MAX_TRACKING_URL, check_tracking_url};
 
 use super::create_shipment::output;
 use super::named_order::{self, MAX_REFERENCE};
 use super::{Command, Method, Spec, cause, check_message_limit};
-use crate::body::{Body, Instant, Text, Violations};
-use crate::connectors::ShopMessage;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::json::Json;
 use crate::order::lifecycle;
 use crate::problem::{Code, Problem};
 use crate::store::order::{self, Change, OrderRow};
 use crate::store::shipment::{self, Shipment, ShipmentRow, Tracking};
 
-crate::body! {
+model::body! {
     /// The new tracking data of a shipment.
     #[rules(check)]
     struct ShipmentTracking {

@@ -3,12 +3,12 @@
 //!
 //! A client names the refund by our id, and the inbox by the shop's.
 
+use model::body::{Body, Empty, Text};
 use model::ledger::LedgerEvent;
 use model::order::id::ORDER_ID;
 
 use super::create_refund::refund_path;
 use super::{Command, Method, Spec, cause, lock_order, order_output};
-use crate::body::{Body, Empty, Text};
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -79,7 +79,7 @@ pub struct WithdrawShopRefund {
     external_refund_id: String,
 }
 
-crate::body! {
+model::body! {
     /// The body of the command.
     struct Withdrawal {
         /// The shop's id of the refund.

@@ -1,6 +1,6 @@
 //! Enums that are stored as TEXT, such as states and kinds.
 
-/// Declares a [`token_enum!`](crate::token_enum!) that is also a
+/// Declares a [`token_enum!`](model::token_enum!) that is also a
 /// [`text_column!`](crate::text_column).
 ///
 /// ```

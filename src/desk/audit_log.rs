@@ -2,12 +2,12 @@
 
 use actix_web::HttpResponse;
 use askama::Template;
+use connector::erp::mapping::Source;
 
 use super::display::{DisplayTime, decision};
 use super::layout::Layout;
 use super::queries::{self, Decided, Entry};
 use super::request::{DeskContext, html};
-use crate::connectors::mapping::Source;
 use crate::db::Cursor;
 use crate::id::OrderId;
 use crate::issues::health::ConnectionId;

@@ -193,7 +193,7 @@ mod tests {
     use model::ledger::{Ledger, StoredLedger};
     use serde_json::{Value, json};
 
-    use crate::body::Body;
+    use model::body::Body;
 
     fn read<T: Body>(body: &Value) -> T {
         crate::store::order::read(&body.to_string()).unwrap()

@@ -3,6 +3,7 @@
 use askama::Template;
 use model::comparison::{ComparedLine, Comparison, DifferenceKind, Figure};
 use model::ledger::{Balance, DocumentKind, Ledger};
+use model::money::Currency;
 use rust_decimal::Decimal;
 
 use super::badge;
@@ -10,7 +11,6 @@ use super::display::DisplayTime;
 use crate::db::{Db, DbError};
 use crate::id::TenantId;
 use crate::issues;
-use crate::money::Currency;
 use crate::order::verdicts::{self, Checking};
 use crate::store::audit_log::Decision;
 use crate::store::order::OrderRow;

@@ -4,10 +4,10 @@ use std::fmt;
 
 use askama::filters::HtmlSafe;
 use chrono::TimeDelta;
+use connector::erp::MessageType;
 use model::order::Address;
 
 use crate::commands::resolve_issue;
-use crate::connectors::MessageType;
 use crate::db;
 use crate::outbox::Kind;
 

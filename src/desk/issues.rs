@@ -2,12 +2,12 @@
 
 use actix_web::HttpResponse;
 use askama::Template;
+use connector::erp::mapping::Source;
 
 use super::display::counted;
 use super::layout::Layout;
 use super::request::{DeskContext, ok, render};
 use crate::connectors::Gateways;
-use crate::connectors::mapping::Source;
 use crate::db::{Db, DbError};
 use crate::id::TenantId;
 use crate::issues;

@@ -3,6 +3,7 @@
 
 use actix_web::HttpResponse;
 use askama::Template;
+use connector::erp::mapping::{Candidate, MAX_CANDIDATES, Mappings, Source};
 use connector::erp::text::attributes;
 
 use super::command::{self, is_done_or_unnecessary, key_for};
@@ -14,7 +15,6 @@ use super::{queries, remote};
 use crate::commands::Command;
 use crate::commands::set_mapping::SetMapping;
 use crate::connectors::Gateways;
-use crate::connectors::mapping::{Candidate, MAX_CANDIDATES, Mappings, Source};
 use crate::db::{Db, DbError};
 use crate::id::TenantId;
 use crate::issues::dead_letters::{self, DeadLetterCursor};

@@ -7,6 +7,7 @@
 use actix_web::HttpResponse;
 use askama::Template;
 use diesel::prelude::*;
+use model::json;
 
 use super::badge::{self, Badge};
 use super::display::{self, DisplayTime};
@@ -17,11 +18,11 @@ use crate::db::schema::{operations, outbox};
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::operation::retained;
+use crate::on_db;
 use crate::outbox::attempt::{self, Attempt};
 use crate::outbox::{Kind, State};
 use crate::problem::{Code, Problem};
 use crate::store::order;
-use crate::{json, on_db};
 
 #[derive(Template)]
 #[template(path = "message.html")]

@@ -1,11 +1,11 @@
 //! The forms on an order's page that record money which the shop does not report.
 
+use connector::erp::options::Named;
+use connector::erp::sale_options::SaleOptions;
 use model::ledger::{Ledger, RefundEntry, ReversedPayment};
 use model::refund::ReturnedVia;
 use rust_decimal::Decimal;
 
-use crate::connectors::options::Named;
-use crate::connectors::sale_options::SaleOptions;
 use crate::order::history::{EventData, HistoryEvent};
 use crate::store::connection::Connection;
 

@@ -3,6 +3,7 @@
 use actix_web::HttpResponse;
 use askama::Template;
 use model::ledger::{Ledger, Stop};
+use model::money::Currency;
 use model::order::{Address, LineKind, OrderLine};
 use rust_decimal::Decimal;
 
@@ -22,7 +23,6 @@ use crate::connectors::{self, Gateways};
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::issues::{self, IssueCode, StoredIssue, dead_letters};
-use crate::money::Currency;
 use crate::order::history::{self, EventData, HistoryEvent};
 use crate::order::ledger;
 use crate::problem::Problem;

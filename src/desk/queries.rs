@@ -7,6 +7,7 @@ use chrono::TimeDelta;
 use diesel::dsl::sql;
 use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Bool, Text, Timestamp};
+use model::money::Currency;
 use model::order::Order;
 use rust_decimal::Decimal;
 
@@ -17,7 +18,6 @@ use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
 use crate::issues::IssueCode;
 use crate::issues::dead_letters::UNRESOLVED;
-use crate::money::Currency;
 use crate::order::ledger;
 use crate::outbox::{Kind, State};
 use crate::store::audit_log::Decision;

@@ -3,8 +3,10 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use connector::Failure;
+use connector::erp::Gateway;
+
 use super::request::DeskContext;
-use crate::connectors::{Failure, Gateway};
 use crate::problem::Problem;
 use crate::store::connection::{self, Destination};
 

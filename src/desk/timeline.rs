@@ -3,11 +3,12 @@
 //! The API lists every attempt. The desk shows one entry for each message, because a clerk wants to
 //! know whether the ERP has the payment, and not that it took three attempts.
 
+use connector::erp::MessageType;
+use model::money::Currency;
+
 use super::display::{DisplayTime, capitalized, command, decision, receiver, sentence, subject};
 use super::queries::MessageSummary;
-use crate::connectors::MessageType;
 use crate::db;
-use crate::money::Currency;
 use crate::order::history::{EventData, HistoryEvent};
 use crate::outbox::{Kind, State};
 use crate::problem::Code;

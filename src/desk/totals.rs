@@ -141,14 +141,14 @@ mod tests {
     use model::order::Order;
     use serde_json::{Value, json};
 
-    use crate::body::Body;
+    use model::body::Body;
 
     fn rows(includes_tax: bool, line: &Value, totals: &Value, paid: u32) -> String {
         let body = json!({
             "customerId": "c", "currency": "EUR", "pricesIncludeTax": includes_tax, "items": [line], "totals": totals
         });
         let order =
-            Order::parse(&crate::json::parse(body.to_string().as_bytes()).unwrap()).unwrap();
+            Order::parse(&model::json::parse(body.to_string().as_bytes()).unwrap()).unwrap();
         let mut rows = super::of(&order);
         rows.extend(super::of_balance(&Balance {
             total: order.gross(),

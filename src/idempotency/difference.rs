@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 
 use hmac::{Hmac, KeyInit, Mac};
+use model::body::Violation;
+use model::json::Json;
 use sha2::Sha256;
 
 use super::fingerprint::{Fingerprint, Intent};
-use crate::body::Violation;
-use crate::json::Json;
 
 /// The length of a stored digest, in bytes: enough to detect a difference, too short to identify a
 /// value.
@@ -90,8 +90,8 @@ pub(crate) fn differs(name: &str) -> Violation {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::body::Body;
-    use crate::json::parse;
+    use model::body::Body;
+    use model::json::parse;
     use model::order::Order;
 
     fn intent(body: &str) -> Intent {

@@ -6,11 +6,13 @@
 //! The stored form is `v1:<hex>`. A stored fingerprint is always compared using its own version's
 //! algorithm, so a release that changes the algorithm cannot turn a retry into a conflict.
 
-use crate::body::{Body, Object};
-use crate::json::Json;
-use crate::problem::Problem;
-use sha2::{Digest, Sha256};
 use std::fmt;
+
+use model::body::{Body, Object};
+use model::json::Json;
+use sha2::{Digest, Sha256};
+
+use crate::problem::Problem;
 
 /// The payload of a request: everything that the fingerprint covers.
 #[derive(Debug, Clone)]
@@ -187,8 +189,8 @@ pub(crate) mod tests {
     //! Simulates an older release (version 0) and a future one (version 2).
 
     use super::*;
-    use crate::body::Body;
-    use crate::json::parse;
+    use model::body::Body;
+    use model::json::parse;
     use model::order::Order;
 
     /// An older version, which hashed the body without normalising it.

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
+use model::json::Json;
 use serde_json::Value;
 
 use crate::db::{self, DbError};
 use crate::id::OrderId;
-use crate::json::Json;
 use crate::problem::{Code, Links, Problem};
 
 /// Seconds that a client should wait before it retries a key that is in progress.

@@ -4,12 +4,12 @@
 
 use std::collections::HashMap;
 
+use connector::erp::MessageType;
+use connector::erp::mapping::Source;
 use diesel::dsl::{exists, sql};
 use diesel::prelude::*;
 use diesel::sql_types::Bool;
 
-use crate::connectors::MessageType;
-use crate::connectors::mapping::Source;
 use crate::db::schema::{attempts, operations, orders, outbox};
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::{OrderId, TenantId};
@@ -26,7 +26,7 @@ pub enum Reason {
     Rejected,
 }
 
-crate::token_enum! {
+model::token_enum! {
     /// Why a message needs an operator. The code follows from the message's row, and is not stored.
     pub enum DeadLetterCode {
         /// The ERP rejected the order.

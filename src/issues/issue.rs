@@ -1,5 +1,6 @@
 //! An issue: a code, a subject, and the parameters for its text.
 
+use model::money::Currency;
 use model::order::diff::{self, OrderChange};
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
@@ -7,7 +8,6 @@ use sha2::{Digest, Sha256};
 
 use super::{Choice, IssueCode, OrderForm};
 use crate::db::Timestamp;
-use crate::money::Currency;
 use crate::store::order::booked_by_hand::ManualLine;
 
 /// The most characters of one parameter. Parameters quote other systems, so they need a limit.

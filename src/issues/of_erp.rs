@@ -3,6 +3,7 @@
 
 use connector::shop::Summary;
 use diesel::prelude::*;
+use model::money::Currency;
 use model::order::Order;
 
 use super::rechecks::evaluate_again;
@@ -11,7 +12,6 @@ use super::{Issue, IssueList};
 use crate::db::schema::issues;
 use crate::db::{Db, DbError};
 use crate::id::TenantId;
-use crate::money::Currency;
 use crate::on_db;
 use crate::store::order::{self, OrderRow};
 use crate::store::shop::OrderKey;

@@ -6,7 +6,7 @@
 
 use super::IssueCode;
 
-crate::token_enum! {
+model::token_enum! {
     /// What an operator can answer. The texts appear in the API, so they can never change.
     pub enum Answer {
         /// The refund's money went back through the payment provider's dashboard.

@@ -554,7 +554,7 @@ mod tests {
 
     #[test]
     fn an_issues_own_advice_replaces_that_of_its_code() {
-        let euro = crate::money::Currency::from_code("EUR").unwrap();
+        let euro = model::money::Currency::from_code("EUR").unwrap();
         let issue = Issue::new(IssueCode::RefundNotSent)
             .amount(5.into(), euro)
             .advice("Wait.");

@@ -6,9 +6,12 @@
 //! lets the connector book it, and all that follows. So the service follows what staff do in the
 //! ERP in the same way as what happens in the shop.
 
+use connector::erp::bookkeeping::{Bookkeeping, BookkeepingRequest};
+use connector::erp::{Content, MessageType, Notice};
 use diesel::prelude::*;
 use model::booking::{Booking, BookingOptions, NextBooking, Obstacle, next_booking};
 use model::comparison::Comparison;
+use model::json;
 use model::ledger::{DocumentKind, Ledger};
 use model::refund::ReturnedVia;
 use model::sale::{DocumentOrigin, ErpId, MoneyOrigin, Sale, payout_name};
@@ -17,19 +20,16 @@ use sha2::{Digest, Sha256};
 
 use super::differences::format_money;
 use super::lifecycle::Sender;
-use super::tax_issues;
-use super::{decision, digest_input, money_issues};
-use crate::connectors::bookkeeping::{Bookkeeping, BookkeepingRequest};
-use crate::connectors::{Content, MessageType, Notice};
+use super::{decision, digest_input, money_issues, tax_issues};
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::idempotency::{Retention, operation};
 use crate::issues::{Issue, IssueCode};
+use crate::on_db;
 use crate::outbox::{Kind, State};
 use crate::store::order::OrderRow;
 use crate::store::{payment, refund, shipment};
-use crate::{json, on_db};
 
 /// The kind of the message that carries a [`BookkeepingRequest`].
 const BOOKKEEPING: Kind = Kind::Erp(MessageType::BookkeepingDue);

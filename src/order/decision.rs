@@ -2,17 +2,17 @@
 //!
 //! This module has no I/O and no clock, so the simulation runs the same code as the service.
 
+use connector::erp::{Capabilities, DesiredState, MessageType};
 use model::ledger::{
     CancelledBy, Fulfilment, Ledger, LedgerEvent, LedgerRejection, OrderState, RefundEntry,
     RefundedGoods, StateEvent, Stop,
 };
+use model::money::{Currency, exact};
 use model::order::diff::{self, ChangedField, OrderChange};
 use rust_decimal::Decimal;
 
 use super::money_issues;
-use crate::connectors::{Capabilities, DesiredState, MessageType};
 use crate::issues::{Issue, IssueCode, IssueList, IssueState, OrderForm};
-use crate::money::{Currency, exact};
 
 /// The subject of [`IssueCode::CancelRejected`] if an operator, and not the shop, has cancelled.
 const BY_OPERATOR: &str = "operator";

@@ -13,10 +13,10 @@ use sha2::{Digest, Sha256};
 pub use super::advice::{Advice, advice};
 use super::bookkeeping::BookkeepingProgress;
 use super::{decision, digest_input, money_issues, tax_issues};
-use crate::connectors::Capabilities;
 use crate::issues::{Issue, IssueCode, IssueList, IssueState};
-use crate::money::Currency;
 use crate::store::order_check::Verdict;
+use connector::erp::Capabilities;
+use model::money::Currency;
 
 /// Begins the subject of a difference's issue. A stored issue without it names no gaps.
 const SUBJECT_PREFIX: &str = "gap:";

@@ -408,7 +408,7 @@ mod tests {
             r#"{{"shopNetSale":"100","differences":[{{"kind":"{}","name":"Tea"}}]}}"#,
             DifferenceKind::OutstandingReturn
         );
-        let json = crate::json::parse(stored.as_bytes()).expect("it is JSON");
+        let json = model::json::parse(stored.as_bytes()).expect("it is JSON");
         Comparison::read(&json).expect("it is a comparison")
     }
 

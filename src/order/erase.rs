@@ -4,19 +4,20 @@
 use std::collections::BTreeSet;
 
 use diesel::prelude::*;
+use model::body::Body;
+use model::email;
 use model::order::{Address, Discount, Order, OrderLine, OrderPayment};
 
-use crate::body::Body;
 use crate::db::schema::{attempts, audit_log, operations, order_names, orders, outbox};
 use crate::db::{self, Db, DbError, LOCK_WAIT};
 use crate::id::{OrderId, TenantId};
-use crate::outbox::{self as messages, Kind, State};
+use crate::outbox::{Kind, State};
 use crate::store::audit_log::{Entry, record};
 use crate::store::order::{self, OrderRow};
 use crate::store::refund::{self, Refund};
 use crate::store::shipment::{self, Shipment};
 use crate::store::shop::{OrderKey, events, retention as inbox};
-use crate::{email, issues, on_db};
+use crate::{issues, on_db, outbox as messages};
 
 /// Which orders to erase.
 #[derive(Clone, Copy, Debug)]

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use model::ledger::{BookedByHand, Fulfilment, Ledger, RefundEntry, ReversedPayment, StoredLedger};
+use model::money::exact;
 use model::order::Order;
 use model::refund::RefundedLine;
 use rust_decimal::Decimal;
@@ -10,7 +11,6 @@ use rust_decimal::Decimal;
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::issues::Issue;
-use crate::money::exact;
 use crate::store::order::booked_by_hand::{ManualBooking, ManualKind, ManualLine};
 use crate::store::order::{self, FIRST_VERSION, OrderRow};
 use crate::store::payment::{self, Payment};

@@ -4,13 +4,15 @@
 use std::time::Duration;
 
 use connector::erp::webhook::ShopWebhook;
+use connector::erp::{Content, MessageType, Notice, RefundNotice};
+use connector::shop::ShopMessage;
 use diesel::dsl::exists;
 use diesel::prelude::*;
+use model::json;
 use model::ledger::Ledger;
 use model::order::diff::{self, OrderChange};
 
 use super::{decision, ledger};
-use crate::connectors::{self, Content, MessageType, Notice, RefundNotice, ShopMessage};
 use crate::db::schema::{attempts, claims, operations, outbox};
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::{OrderId, TenantId};
@@ -26,7 +28,7 @@ use crate::store::connection::{self, Destination, NO_ERP};
 use crate::store::order::OrderRow;
 use crate::store::refund::RefundRow;
 use crate::store::{payment, shop};
-use crate::{json, on_db};
+use crate::{connectors, on_db};
 
 /// How long the repeated export of an order waits for the order to be fetched from the shop.
 const FETCH_HEAD_START: Duration = Duration::from_secs(15);

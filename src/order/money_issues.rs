@@ -3,8 +3,10 @@
 //!
 //! The subject of each question about a refund is our id of that refund.
 
+use connector::erp::Capabilities;
 use model::comparison::{Comparison, DifferenceKind, outgoing_left_to_staff};
 use model::ledger::{Fulfilment, Ledger, LedgerEvent, RefundEntry, Stop};
+use model::money::{Currency, exact};
 use model::order::diff::{ChangedField, OrderChange};
 use model::refund::ReturnedVia;
 use model::sale::payout_name;
@@ -12,9 +14,7 @@ use rust_decimal::Decimal;
 
 use super::decision::issue_about_amount;
 use super::differences::format_money;
-use crate::connectors::Capabilities;
 use crate::issues::{Choice, Issue, IssueCode, IssueList, PAYS_AFTER_ALL, TAKEN_BACK};
-use crate::money::{Currency, exact};
 
 /// Raises the issue of a paid order that goes on hold after it has shipped, and ends that issue
 /// when a reversal is recorded.
@@ -359,7 +359,7 @@ mod tests {
     use super::*;
 
     fn parse<T: Body>(text: &str) -> T {
-        T::parse(&crate::json::parse(text.as_bytes()).unwrap()).unwrap()
+        T::parse(&model::json::parse(text.as_bytes()).unwrap()).unwrap()
     }
 
     fn paid(id: &str) -> LedgerEvent {

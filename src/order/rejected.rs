@@ -4,10 +4,10 @@
 //! operator confirms or abandons it. The operation of the first export is final, so a new export
 //! belongs to the command that causes it. Every function needs the order's row to be locked.
 
+use connector::erp::MessageType;
 use model::ledger::{Ledger, LedgerEvent, StateEvent};
 
 use super::{Update, ledger, lifecycle, restate};
-use crate::connectors::MessageType;
 use crate::db::DbError;
 use crate::idempotency::operation;
 use crate::idempotency::tx::Tx;

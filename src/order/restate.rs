@@ -4,11 +4,12 @@
 //! the ERP by hand, and an operator marks the message as delivered. The ERP has then never read the
 //! desired state in that message, and would hold the goods for ever. So the state is sent again.
 
+use connector::erp::{Capabilities, MessageType, Notice};
 use model::ledger::{CancelledBy, Ledger, OrderState};
 
 use super::lifecycle::{self, Sender};
 use super::{decision, ledger};
-use crate::connectors::{self, Capabilities, MessageType, Notice};
+use crate::connectors;
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::outbox::Cause;

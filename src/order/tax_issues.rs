@@ -230,7 +230,7 @@ mod tests {
     use crate::order::differences::issues_of;
 
     fn parse<T: Body>(text: &str) -> T {
-        T::parse(&crate::json::parse(text.as_bytes()).unwrap()).unwrap()
+        T::parse(&model::json::parse(text.as_bytes()).unwrap()).unwrap()
     }
 
     /// An order of 130.75, of which the shop has refunded only the tax.

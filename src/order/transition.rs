@@ -6,20 +6,21 @@
 //! - A reopening that an operator abandons makes the order `cancelled` again.
 //! - Mails and notifications to the shop change no order.
 
+use connector::Failure;
+use connector::erp::MessageType;
 use model::ledger::{LedgerEvent, StateEvent};
 
 use super::{Update, decision, lifecycle, restate};
-use crate::connectors::{self, Failure, MessageType};
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::Retention;
 use crate::idempotency::operation::{self, Status};
-use crate::issues;
 use crate::outbox::{self, Cause, Kind, State, ordering};
 use crate::problem::Code;
 use crate::store::connection::Destination;
 use crate::store::mail;
 use crate::store::order::{self, CancelledBy, Change, FIRST_VERSION, OrderRow};
+use crate::{connectors, issues};
 
 /// A message with a new state.
 #[derive(Clone, Copy, Debug)]

@@ -1,10 +1,11 @@
 //! Applies an event to a stored order, in three steps: decide, tell the ERP, and save.
 
+use connector::erp::{Capabilities, MessageType, Notice, RefundNotice};
 use model::ledger::{Ledger, LedgerEvent, LedgerRejection, OrderState, StateEvent};
 
 use super::decision::{self, OrderDecision};
 use super::{ledger, money_issues, restate};
-use crate::connectors::{self, Capabilities, MessageType, Notice, RefundNotice};
+use crate::connectors;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::idempotency::response::CommandError;

@@ -19,7 +19,7 @@ const MAX_LAG: Duration = Duration::from_mins(30);
 /// The poll checks a new order within this time, unless the poll has a backlog.
 const FIRST_CHECK_WITHIN: Duration = Duration::from_mins(10);
 
-crate::token_enum! {
+model::token_enum! {
     /// Whether a tenant's orders are being compared with its ERP.
     pub enum Checking {
         /// They are.

@@ -3,20 +3,21 @@
 
 use std::fmt::Write as _;
 
+use connector::erp::{DesiredState, MessageType, Notice, desired, message};
+use connector::shop::ShopMessage;
 use diesel::dsl::{count_star, min, sql};
 use diesel::prelude::*;
 use diesel::sql_types::Bool;
+use model::json::{self, Json};
 use model::ledger::{Ledger, OrderState};
 use model::order::Order;
 
 use super::message::{Kind, PENDING, State};
-use crate::connectors::{self, DesiredState, MessageType, Notice, ShopMessage, desired};
 use crate::db::schema::outbox;
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::tx::Tx;
 use crate::idempotency::{RequestContext, Retention, operation};
-use crate::json::{self, Json};
 use crate::on_db;
 use crate::store::connection::Destination;
 use crate::store::order::sequence::{self, Rank};
@@ -288,7 +289,7 @@ fn append_export(
         reference: &reference(order_id, order),
         position: FIRST_VERSION,
     };
-    let mut fields = connectors::message::export(order);
+    let mut fields = message::export(order);
     fields.push((desired::FIELD, desired_state));
 
     let kind = Kind::Erp(message_type);
@@ -582,7 +583,7 @@ pub fn repeat(
     let Ok(original) = json::parse(payload.as_bytes()) else {
         return Err(DbError::Bug(format!("message {message_id} cannot be read")));
     };
-    let export = connectors::message::updated_export(original, ledger.order());
+    let export = message::updated_export(original, ledger.order());
     let mut fields = export.fields_except(desired::FIELD);
     fields.push((
         desired::FIELD.into(),

@@ -3,11 +3,11 @@
 use std::fmt;
 use std::time::Duration;
 
+use connector::erp::MessageType;
 use diesel::deserialize::FromSqlRow;
 use diesel::expression::AsExpression;
 use diesel::sql_types::Text;
 
-use crate::connectors::MessageType;
 use crate::db::Timestamp;
 use crate::id::{OrderId, TenantId};
 use crate::store::connection::Destination;

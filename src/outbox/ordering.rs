@@ -6,19 +6,19 @@
 
 use std::time::Duration;
 
+use connector::erp::MessageType;
 use diesel::dsl::{sql, sum};
 use diesel::prelude::*;
 use diesel::sql_types::Integer;
 
 use super::message::State;
-use crate::connectors::{self, MessageType};
 use crate::db::schema::{orders, outbox};
 use crate::db::{self, Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
-use crate::on_db;
 use crate::store::connection::outcome::Outcome;
 use crate::store::connection::{self, Destination};
 use crate::store::order::Status;
+use crate::{connectors, on_db};
 
 /// How long a blocked message is postponed.
 pub(crate) const POSTPONED_FOR: Duration = Duration::from_mins(5);

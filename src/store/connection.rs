@@ -19,7 +19,6 @@ pub mod outcome;
 pub mod poll;
 pub mod rounds;
 
-pub(crate) use connector::deadline;
 pub use connector::erp::none::KIND as NO_ERP;
 pub use destination::Destination;
 

@@ -1,15 +1,15 @@
 //! The `orders` and `order_lines` tables. Concurrent changes of an order wait for its row lock.
 
 use diesel::prelude::*;
+use model::body::Body;
+use model::json::{self, Json};
+use model::money::exact;
 use model::order::Order;
 use rust_decimal::Decimal;
 
-use crate::body::Body;
 use crate::db::schema::{order_lines, orders};
 use crate::db::{self, Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
-use crate::json::{self, Json};
-use crate::money::exact;
 use crate::problem::{Code, Problem};
 use crate::{locked_on_db, on_db};
 
@@ -501,8 +501,8 @@ pub fn whole(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<Orde
 #[cfg(test)]
 mod tests {
     use super::{Identity, identity, reference};
-    use crate::body::Body;
-    use crate::json::parse;
+    use model::body::Body;
+    use model::json::parse;
     use model::order::Order;
 
     #[test]

@@ -4,12 +4,12 @@ use diesel::prelude::*;
 use model::ledger::Split;
 pub use model::refund::{Refund, RefundedLine};
 
-use crate::body::Body;
 use crate::db::schema::refunds;
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::on_db;
 use crate::store::order;
+use model::body::Body;
 
 /// A row of `refunds`.
 #[derive(Clone, Debug, Queryable, Selectable, Insertable)]

@@ -26,7 +26,7 @@ const DURATION_BUCKETS: &[f64] = &[
 /// Bucket bounds for the fraction of the response TTL that had elapsed at a replay.
 const SHARE_BUCKETS: &[f64] = &[0.001, 0.01, 0.1, 0.25, 0.5, 0.75, 0.9, 1.0];
 
-crate::token_enum! {
+model::token_enum! {
     /// The outcome of a command, from the client's point of view.
     pub enum CommandOutcome {
         /// Executed successfully.
@@ -46,7 +46,7 @@ crate::token_enum! {
     }
 }
 
-crate::token_enum! {
+model::token_enum! {
     /// What a process does. An installation needs each role at least once.
     pub enum Role {
         /// Serves the API and the desk.

@@ -22,11 +22,12 @@ use std::error::Error;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use connector::erp::Gateway;
 use connector::erp::changes::PAGE;
 
 use crate::commands::Service;
 use crate::config::Config;
-use crate::connectors::{self, Gateway, Gateways};
+use crate::connectors::{self, Gateways};
 use crate::db::{Db, DbError, Pools, Timestamp};
 use crate::id::TenantId;
 use crate::store::api_key::internal;

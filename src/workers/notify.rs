@@ -6,11 +6,12 @@
 
 use std::time::{Duration, Instant};
 
+use connector::Failure;
 use connector::http::{Client, Peer, Request};
 use connector::outcome::{FailureKind, shortened};
+use smtp::{Email, Mailers, SMTP};
 
 use crate::config::{Config, Secrets};
-use crate::connectors::{Email, Failure, Mailers, SMTP};
 use crate::db::{Db, DbError, Pools, Timestamp};
 use crate::id::TenantId;
 use crate::issues::{self, health};

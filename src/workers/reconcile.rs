@@ -10,11 +10,10 @@
 
 use std::collections::HashSet;
 
+use connector::erp::{Gateway, Listed, Listing, MessageType, Outgoing, Verification};
+use connector::{Failure, Receipt};
 use futures_util::future::join_all;
 
-use crate::connectors::{
-    Failure, Gateway, Listed, Listing, MessageType, Outgoing, Receipt, Verification,
-};
 use crate::db::{self, DbError, Pool};
 use crate::id::{OrderId, TenantId};
 use crate::order::ledger;
@@ -44,7 +43,7 @@ const PAGE: i64 = 100;
 /// lookup may take its full timeout.
 const MAX_CONSECUTIVE_FAILURES: u32 = 100;
 
-crate::token_enum! {
+model::token_enum! {
     /// How an order differs between this service and the ERP.
     pub enum FindingKind {
         /// The ERP should have the order, but does not.

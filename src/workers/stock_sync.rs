@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use connector::Failure;
+use connector::erp::mapping::Mappings;
 use connector::shop::{ShopApi, ShopError};
 use connector::stock::{Catalogue, Figure, Figures, Ordered, Progress};
 use rust_decimal::Decimal;
@@ -22,7 +23,6 @@ use sha2::{Digest, Sha256};
 
 use crate::commands::Service;
 use crate::config::Config;
-use crate::connectors::mapping::Mappings;
 use crate::connectors::{self, Gateways};
 use crate::db::{Db, DbError, Pools};
 use crate::id::TenantId;

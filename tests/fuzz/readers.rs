@@ -1,12 +1,13 @@
 //! Fuzz targets for the parsers of untrusted input. A panic here means a 500, a blocked inbox or a
 //! corrupted order. `make fuzz` generates inputs, and `tests/it` runs those of `tests/payloads`.
 
+use connector::http;
 use connector::shop::Webhook;
+use model::body::Body;
+use model::json;
 use model::order::Order;
-use order_service::body::Body;
 use order_service::connectors;
 use order_service::idempotency::key::IdempotencyKey;
-use order_service::json;
 use reqwest::header::{HeaderMap, HeaderValue, RETRY_AFTER};
 use serde::de::IgnoredAny;
 
@@ -89,5 +90,5 @@ fn retry_after(sent: &[u8]) {
         return;
     };
     let now = chrono::DateTime::UNIX_EPOCH.naive_utc();
-    let _ = connectors::retry_after(&HeaderMap::from_iter([(RETRY_AFTER, value)]), now);
+    let _ = http::retry_after(&HeaderMap::from_iter([(RETRY_AFTER, value)]), now);
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use model::body::{Violation, code};
 use serde_json::{Value, json};
 use utoipa::openapi::example::ExampleBuilder;
 use utoipa::openapi::schema::{ArrayBuilder, ObjectBuilder, SchemaType, Type};
@@ -12,7 +13,6 @@ use super::examples::{KEY, OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, T
 use super::headers::ResponseHeader;
 use super::schemas::{Schemas, integer, links, object, one_of, open_enum, operation_id, text};
 use crate::api::http::error::PROBLEM_JSON;
-use crate::body::{Violation, code};
 use crate::idempotency::difference;
 use crate::problem::{CATALOGUE, Code, Links, Problem, Storage};
 

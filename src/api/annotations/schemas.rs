@@ -1,9 +1,10 @@
-//! The bridge from [`body!`](crate::body!) declarations to JSON schemas, and helpers for
+//! The bridge from [`body!`](model::body!) declarations to JSON schemas, and helpers for
 //! hand-written ones. A declaration has two schemas: what clients may send, and the normalized form
 //! that the service returns.
 
 use std::collections::BTreeMap;
 
+use model::body::{DecimalRule, FieldSchema, Kind, Object, Presence, Sign};
 use serde_json::{Value, to_value};
 use utoipa::PartialSchema;
 use utoipa::openapi::extensions::ExtensionsBuilder;
@@ -11,8 +12,6 @@ use utoipa::openapi::schema::{
     AdditionalProperties, ArrayBuilder, ObjectBuilder, OneOfBuilder, SchemaFormat, SchemaType, Type,
 };
 use utoipa::openapi::{KnownFormat, Ref, RefOr, Schema};
-
-use crate::body::{DecimalRule, FieldSchema, Kind, Object, Presence, Sign};
 
 /// Implements `ToSchema` for a type from a component name and a `fn(&mut Schemas) ->
 /// ObjectBuilder`.

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use actix_web::{HttpRequest, web};
 use chrono::DateTime;
+use model::body::Violation;
 use utoipa::openapi::{ObjectBuilder, Required, Type, path};
 
 use crate::api::annotations::schemas::{integer, timestamp};
-use crate::body::Violation;
 use crate::db::{self, Cursor};
 use crate::problem::{Code, Problem};
 

@@ -1,6 +1,8 @@
 //! The `webhooks` section of the spec: the events that the service sends to an ERP or a shop, and
 //! the lookup with which it asks an ERP about a sale.
 
+use connector::erp::webhook::SALE_NOT_FOUND;
+use model::body::{Body, Object};
 use model::order::Order;
 use model::payment::Reversal;
 use model::sale::report::SaleReport;
@@ -18,8 +20,6 @@ use crate::api::annotations::schemas::{
     Schemas, decimal_text, integer, nullable_text, object, one_of, text, timestamp,
 };
 use crate::api::refunds::{CREDITED_AMOUNT, REPAID_AMOUNT};
-use crate::body::{Body, Object};
-use crate::connectors::webhook::SALE_NOT_FOUND;
 use crate::store::order::Fulfilment;
 use crate::store::payment::Payment;
 use crate::store::refund::{Refund, RefundedLine};
@@ -193,7 +193,7 @@ fn optional_erp_events(schemas: &mut Schemas) -> [Event; 6] {
     ]
 }
 
-/// The schema of [`DesiredState`](crate::connectors::DesiredState).
+/// The schema of [`DesiredState`](connector::erp::DesiredState).
 fn desired_state(schemas: &mut Schemas) -> Ref {
     let qty = decimal_text(
         "What is to leave the warehouse in total, including what has already left. Returns do not change it.",

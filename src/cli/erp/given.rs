@@ -7,8 +7,9 @@
 use std::fmt;
 
 use clap::Arg;
+use connector::erp::bookkeeping;
 use order_service::config::SECRET_PREFIX;
-use order_service::connectors::{bookkeeping, driver};
+use order_service::connectors::driver;
 use order_service::store::connection::Connection;
 use serde_json::{Value, json};
 

@@ -3,7 +3,8 @@
 use clap::builder::PossibleValuesParser;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, Error, FromArgMatches};
-use order_service::connectors::{Driver, driver, drivers};
+use connector::erp::Driver;
+use order_service::connectors::{driver, drivers};
 use order_service::id::TenantId;
 use order_service::store::connection::{Connection, Destination};
 

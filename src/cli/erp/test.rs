@@ -6,11 +6,11 @@ use std::process::ExitCode;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use order_service::app;
-use order_service::config::Config;
-use order_service::connectors::webhook::receiver_test::{
+use connector::erp::webhook::receiver_test::{
     CHANNEL, OrderTemplate, RULES, ReceiverTest, Verdict,
 };
+use order_service::app;
+use order_service::config::Config;
 use order_service::id::TenantId;
 use order_service::store::connection::{self, Destination};
 use url::Url;

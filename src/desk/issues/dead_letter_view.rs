@@ -1,8 +1,10 @@
 //! Dead letters as the desk shows them: with their order, and whether a retry is safe.
 
+use connector::erp::Verification;
+
 use super::money_in_message;
 use super::retry_safety::RetrySafety;
-use crate::connectors::{Gateways, Verification};
+use crate::connectors::Gateways;
 use crate::db::{self, Db, DbError};
 use crate::desk::display::{DisplayTime, subject};
 use crate::desk::links::{Links, Sites};

@@ -1,15 +1,15 @@
 //! Names the money of a message whose outcome is unknown. The order is in the ERP either way, so an
 //! operator who looked only for the order would mark a lost payment as delivered.
 
+use connector::erp::MessageType;
 use diesel::prelude::*;
+use model::json::{self, Json};
+use model::money::{Currency, exact};
 
-use crate::connectors::MessageType;
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError};
 use crate::id::TenantId;
 use crate::issues::dead_letters::DeadLetter;
-use crate::json::{self, Json};
-use crate::money::{Currency, exact};
 use crate::on_db;
 use crate::outbox::Kind;
 

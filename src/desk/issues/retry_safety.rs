@@ -1,6 +1,7 @@
 //! Whether a retry is safe: the advice shown beside every retry button.
 
-use crate::connectors::Verification;
+use connector::erp::Verification;
+
 use crate::desk::badge::{Badge, Tone};
 use crate::issues::dead_letters::DeadLetter;
 use crate::outbox::Kind;
@@ -149,12 +150,12 @@ impl RetrySafety {
 #[cfg(test)]
 mod tests {
     use super::RetrySafety;
-    use crate::connectors::{MessageType, Verification};
     use crate::db::Timestamp;
     use crate::issues::dead_letters::{DeadLetter, Reason};
     use crate::outbox::Kind;
     use crate::store::connection::outcome::Outcome;
     use crate::store::order::Status;
+    use connector::erp::{MessageType, Verification};
 
     fn dead_letter(kind: Kind, last_outcome: Outcome, in_doubt: bool) -> DeadLetter {
         DeadLetter {

@@ -13,7 +13,7 @@ pub const TARGET: &str = "security";
 /// The author of an entry that a CLI command has made.
 pub const COMMAND_LINE: &str = "command line";
 
-crate::token_enum! {
+model::token_enum! {
     /// What has happened. The texts are stored.
     pub enum Action {
         /// A session has begun at the desk. The subject is the way of signing in.

@@ -3,15 +3,15 @@
 //! escaped.
 
 use minijinja::{AutoEscape, Environment, UndefinedBehavior};
+use model::money::{Currency, exact};
 use model::order::{Order, OrderLine};
 use rust_decimal::Decimal;
 use serde::Serialize;
 
 use super::recipient::{self, one_line};
 use crate::db::DbError;
-use crate::money::{Currency, exact};
 
-crate::token_enum! {
+model::token_enum! {
     /// The available mail templates.
     pub enum Template {
         /// The shop has the order.
@@ -23,7 +23,7 @@ crate::token_enum! {
     }
 }
 
-crate::token_enum! {
+model::token_enum! {
     /// The languages in which every template is available.
     pub enum Locale {
         /// English, the default.
@@ -175,8 +175,8 @@ fn localised(decimal: &str, locale: Locale) -> String {
 #[cfg(test)]
 mod tests {
     use super::{Locale, Template, TemplateInput, Text, fill};
-    use crate::body::Body;
-    use crate::json;
+    use model::body::Body;
+    use model::json;
     use model::order::Order;
 
     const LINES: &str = r#"[{"kind":"product","sku":"ABC","qty":"2","name":"Käse\nBcc: x","total":"39.9"},

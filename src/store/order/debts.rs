@@ -7,12 +7,12 @@ use diesel::dsl::sql;
 use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Bool};
 use model::ledger::{Ledger, PaymentStatus};
+use model::money::Currency;
 use rust_decimal::Decimal;
 
 use crate::db::schema::orders;
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
-use crate::money::Currency;
 use crate::on_db;
 
 /// The predicate of the partial index `orders_with_debt`. A query must repeat it to use the index.

@@ -6,12 +6,13 @@ use std::collections::BTreeSet;
 use diesel::prelude::*;
 use diesel::sql_query;
 use diesel::sql_types::{Array, Text};
+use model::email;
 use model::order::Order;
 
 use crate::db::schema::{order_names, orders};
 use crate::db::{Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
-use crate::{email, on_db};
+use crate::on_db;
 
 /// Only the newest matches are returned, because a SKU may be in every order.
 pub const MAX_MATCHES: i64 = 1_000;

@@ -1,12 +1,12 @@
 //! The column `orders.reversals`: the chargebacks and other reversals of an order's payments.
 
 use diesel::prelude::*;
+use model::body::Body;
 use model::ledger::ReversalEntry;
 use model::payment::Reversal;
 use serde::{Deserialize, Serialize};
 
 use super::OrderRow;
-use crate::body::Body;
 use crate::db::schema::orders;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;

@@ -3,10 +3,10 @@
 use diesel::dsl::case_when;
 use diesel::prelude::*;
 use diesel::sql_types::{Nullable, Text};
+use model::body::Body;
 use model::ledger::{CancelledBy, Fulfilment, Ledger, OrderState, StateEvent};
 
 use super::{OrderRow, debts, names};
-use crate::body::Body;
 use crate::db::schema::orders;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use diesel::dsl::{exists, sql};
 use diesel::prelude::*;
 use diesel::sql_types::{Bool, Text};
+use model::email;
 
 use super::OrderKey;
 use super::events::{self, of_order};
@@ -13,7 +14,7 @@ use crate::db::schema::{inbox_events, issues, shop_orders};
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::store::order;
-use crate::{email, load_skip_locked, on_db};
+use crate::{load_skip_locked, on_db};
 
 /// The rows of a tenant in one of the three tables whose `forget_at` has passed.
 macro_rules! expired {

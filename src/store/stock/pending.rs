@@ -8,14 +8,15 @@ use connector::erp::Content;
 use diesel::prelude::*;
 use diesel::sql_query;
 use diesel::sql_types::{Nullable, Text, Timestamp};
+use model::json;
+use model::money::exact;
 use model::order::{LineKind, OrderLine, diff};
 
 use super::Quantity;
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
-use crate::money::exact;
+use crate::on_db;
 use crate::store::order;
-use crate::{json, on_db};
 
 /// The pending lines of the tenant `$1`, except those of the order `$2`. `$3` is the time of the
 /// oldest figure in question.

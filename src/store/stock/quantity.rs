@@ -54,7 +54,7 @@ impl fmt::Display for Quantity {
 #[cfg(test)]
 mod tests {
     use super::Quantity;
-    use crate::money::exact;
+    use model::money::exact;
 
     #[test]
     fn decimals_convert_exactly() {

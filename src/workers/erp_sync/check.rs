@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use connector::erp::Notice;
+use connector::erp::bookkeeping::Bookkeeping;
 use model::booking::{BookingOptions, NextBooking, next_booking};
 use model::comparison::{
     AttributedMoney, Comparison, CustomerOrder, RecordedPayment, attribute, compare_without_sale,
@@ -13,8 +15,7 @@ use model::sale::Sale;
 
 use super::plan::{self, SaleFacts};
 use super::schedule::{self, DAILY, SOON, Watch};
-use crate::connectors::bookkeeping::Bookkeeping;
-use crate::connectors::{self, Notice};
+use crate::connectors;
 use crate::db::{self, Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::idempotency::Retention;

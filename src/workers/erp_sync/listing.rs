@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use chrono::Timelike;
+use connector::Failure;
+use connector::erp::{ChangeQuery, Changes, Gateway};
 
 use super::reading_list::{OVERLAP, ReadingList};
-use crate::connectors::{ChangeQuery, Changes, Failure, Gateway};
 use crate::db::Timestamp;
 use crate::id::TenantId;
 

@@ -1,6 +1,7 @@
 //! Carries out the plan for one sale. Most actions become commands, under keys that are derived
 //! from the change, so that a repeated poll has no effect.
 
+use model::body::Body;
 use model::ledger::{LedgerEvent, Returns};
 use model::order::id::ORDER_ID;
 use model::sale::Sale;
@@ -9,7 +10,6 @@ use sha2::{Digest, Sha256};
 use super::check::Ours;
 use super::plan::{self, Action};
 use super::reading_list::Reason;
-use crate::body::Body;
 use crate::commands::cancelled_at_erp::CancelledAtErp;
 use crate::commands::create_shipment::CreateShipment;
 use crate::commands::fulfil_order::FulfilOrder;

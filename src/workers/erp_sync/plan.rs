@@ -4,6 +4,7 @@
 //! The ERP decides when an order is finished. Its quantities fill the items of our shipments, and
 //! are then compared with the order's.
 
+use connector::erp::mapping::Mappings;
 use model::comparison::{
     AttributedMoney, Comparison, ComparisonContext, RecordedPayment, compare, is_short,
 };
@@ -12,7 +13,6 @@ use model::order::OrderLine;
 use model::sale::{MatchedLine, Sale, SaleLine, SaleShipment, Unreported};
 use rust_decimal::Decimal;
 
-use crate::connectors::mapping::Mappings;
 use crate::id::OrderId;
 use crate::issues::{Issue, IssueCode};
 use crate::store::shipment::{self, Shipment, ShippedLine, Tracking};

@@ -15,12 +15,13 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use connector::Failure;
+use connector::erp::{Gateway, Report, ReportRequest};
 use tokio::time::{Instant, sleep_until};
 
 use super::check::{self, Unchecked};
 use super::perform::{Performer, SaleRead};
 use super::reading_list::Reason;
-use crate::connectors::{Failure, Gateway, Report, ReportRequest};
 use crate::db::{DbError, Timestamp};
 use crate::order::lifecycle;
 use crate::outbox::Queue;

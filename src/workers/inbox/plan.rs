@@ -12,11 +12,11 @@ use std::fmt;
 use std::time::Duration;
 
 use chrono::NaiveDate;
+use connector::erp::Capabilities;
+use connector::erp::bookkeeping::Bookkeeping;
 use connector::shop::{ShopRefund, Snapshot, Stage};
 use model::ledger::{Ledger, OrderState};
 
-use crate::connectors::Capabilities;
-use crate::connectors::bookkeeping::Bookkeeping;
 use crate::db::Timestamp;
 use crate::id::OrderId;
 use crate::issues::{Issue, IssueCode, IssueState};

@@ -221,11 +221,11 @@ fn attention(facts: &TenantFacts) -> News {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::connectors::MessageType;
     use crate::issues::dead_letters::{DeadLetter, Reason};
     use crate::issues::{Issue, IssueCode, StoredIssue};
     use crate::outbox::Kind;
     use crate::store::connection::outcome::Outcome;
+    use connector::erp::MessageType;
 
     fn at(minute: u64) -> Timestamp {
         Timestamp::default() + Duration::from_mins(minute)

@@ -2,14 +2,16 @@
 
 use std::collections::HashMap;
 
+use connector::Failure;
 use connector::erp::changes::PAGE;
+use connector::erp::{Report, ReportRequest};
 use model::comparison::{Comparison, DifferenceKind};
 use model::sale::Sale;
 
 use super::local::Order;
 use super::lost_money::LostMoney;
 use super::{ReconcileError, Reconciler};
-use crate::connectors::{self, Failure, Report, ReportRequest};
+use crate::connectors;
 use crate::issues::Issue;
 use crate::order::differences;
 use crate::store::connection::{self, Connection, Destination};

@@ -2,18 +2,17 @@
 
 use std::collections::HashMap;
 
+use connector::erp::{MessageType, message};
 use diesel::prelude::*;
+use model::json::{self, Json};
 use rust_decimal::Decimal;
 
-use crate::connectors::{MessageType, message};
 use crate::db::schema::{order_lines, orders, outbox};
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
-use crate::json::{self, Json};
 use crate::on_db;
 use crate::outbox::Kind;
 use crate::store::order::{self, Identity, Status, identity};
-
 use crate::workers::reconcile::reexport::{ExportState, export_states};
 
 /// A keyset pagination cursor over a tenant's orders.

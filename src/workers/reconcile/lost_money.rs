@@ -4,6 +4,7 @@
 //! have typed in 60 meanwhile, only 40 are missing, and nothing is sent: the service resends money
 //! only if exactly that amount is missing.
 
+use connector::erp::{Notice, RefundNotice};
 use model::comparison::{Comparison, DifferenceKind, RecordedPayment};
 use model::ledger::{Ledger, RefundEntry};
 use model::payment::Payment;
@@ -13,7 +14,6 @@ use model::sale::{
 use rust_decimal::Decimal;
 
 use super::CLIENT_ID;
-use crate::connectors::{Notice, RefundNotice};
 use crate::db::{self, Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::issues::{IssueCode, IssueState};

@@ -12,10 +12,11 @@ use std::ops::ControlFlow;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
+use connector::erp::Verification;
+use connector::http::nothing_changed;
+
 use super::policy::DeliveryPolicy;
 use super::report::{Next, Report, Uncertainty};
-use crate::connectors::Verification;
-use crate::connectors::http::nothing_changed;
 use crate::db::Timestamp;
 use crate::outbox::Leased;
 use crate::store::connection::outcome::{Failure, FailureKind, Receipt};

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use smtp::Mailers;
+
 use super::deliver::deliver;
 use super::policy::DeliveryPolicy;
 use super::report::Report;
 use crate::config::Config;
-use crate::connectors::{Gateways, Mailers};
+use crate::connectors::Gateways;
 use crate::db::Timestamp;
 use crate::outbox::Leased;
 use crate::store::connection::outcome::Failure;

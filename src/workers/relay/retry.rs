@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use connector::erp::MessageType;
+
 use super::policy::{DeliveryPolicy, Jitter};
 use super::report::{FinishedAttempt, Next};
-use crate::connectors::MessageType;
 use crate::db::Timestamp;
 use crate::outbox::attempt::AttemptCode;
 use crate::outbox::{Kind, State};

@@ -16,7 +16,7 @@ use crate::store::api_key;
 use crate::store::shop::retention as inbox;
 use crate::{load_skip_locked, on_db};
 
-crate::token_enum! {
+model::token_enum! {
     /// The steps of a sweep. Keys come first, because deleting a key also deletes its response.
     pub enum SweepStep {
         /// After the key retention: deletes the claim, its operation and the operation's messages.

@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use connector::erp::mapping::{Mappings, Source};
 use connector::shop::{variant_id, variation_of};
 use connector::stock::Product;
-
-use crate::connectors::mapping::{Mappings, Source};
 
 /// By SKU and variation, the targets of its mappings: one for each choice of attributes.
 type Targets<'a> = HashMap<Option<&'a str>, HashMap<&'a str, BTreeSet<&'a str>>>;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, RandomState};
 
+use connector::deadline::work_until;
 use connector::shop::{ShopApi, ShopError, ShopErrorKind, ShopResult};
 use connector::stock::{Adjusted, Product, ProductId, ShopStock};
 use rust_decimal::Decimal;
@@ -10,7 +11,6 @@ use rust_decimal::Decimal;
 use super::plan::{StockChange, delta};
 use super::unverified::Unverified;
 use super::{StockSyncer, SyncError};
-use crate::store::connection::deadline::work_until;
 use crate::store::shop::stock_syncs::Lease;
 
 /// The products in one request. A shop takes twice as many, but a slow one would time out.

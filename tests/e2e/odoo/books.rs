@@ -3,14 +3,16 @@
 
 use std::time::Duration;
 
+use connector::Failure;
+use connector::erp::{Gateway, MessageType, Outgoing};
 use model::body::Body;
-use order_service::connectors::{self, Failure, Gateway, Gateways, MessageType, Outgoing};
+use order_service::connectors::{self, Gateways};
 use order_service::store::connection::Connection;
 use serde_json::{Value, json};
+use support::conformance::Trial;
 
 use super::server::Odoo;
 use super::tenant::{connection, secrets};
-use support::conformance::Trial;
 
 const EXEMPT: &str = include_str!("../../payloads/woocommerce/25_vat_exempt_business.json");
 pub const TAXED: &str = include_str!("../../payloads/woocommerce/26_prices_with_tax.json");

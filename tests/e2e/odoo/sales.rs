@@ -3,16 +3,17 @@
 use std::time::Duration;
 
 use chrono::NaiveDate;
+use connector::erp::MessageType;
 use futures_util::future::join_all;
-use order_service::connectors::{Gateways, MessageType};
+use order_service::connectors::Gateways;
 use serde_json::{Value, json};
-
-use super::server::Odoo;
-use super::tenant::{Tenant, connection, secrets};
 use support::conformance::{
     Trial, check_conformance, check_mappings, check_payment_notes, check_payments_after_restore,
 };
 use support::world::{World, on_both_databases};
+
+use super::server::Odoo;
+use super::tenant::{Tenant, connection, secrets};
 
 #[actix_web::test]
 async fn gateway_passes_the_conformance_suite() {

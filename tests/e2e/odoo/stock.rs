@@ -1,12 +1,13 @@
 //! The stock figures of a real Odoo.
 
+use connector::Failure;
 use connector::stock::{Figure, Figures};
-use order_service::connectors::{Failure, Gateways};
+use order_service::connectors::Gateways;
 use order_service::store::connection::Connection;
 use serde_json::{Value, json};
+use support::world::{World, on_postgres};
 
 use super::tenant::{Tenant, connection, secrets};
-use support::world::{World, on_postgres};
 
 async fn figures(tenant: &Tenant<'_>, warehouses: &[i64]) -> Result<Figures, Failure> {
     let connection = connection(&tenant.odoo, tenant.odoo.address());

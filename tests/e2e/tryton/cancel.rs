@@ -1,15 +1,15 @@
 //! Cancelling before the export, while the sale is unconfirmed, and after its confirmation.
 
+use connector::erp::Target;
 use order_service::commands::reopen_order::ReopenOrder;
-use order_service::connectors::Target;
 use serde_json::{Value, json};
-
-use super::server::Tryton;
-use super::tenant::{create, order, relay, shop, shop_at};
 use support::http::Caller;
 use support::lossy_proxy::LossyProxy;
 use support::relay::{operation, outcomes, submit};
 use support::world::{World, on_both_databases};
+
+use super::server::Tryton;
+use super::tenant::{create, order, relay, shop, shop_at};
 
 async fn cancel(shop: &Caller, order_id: &str) -> (String, String) {
     let answer = shop

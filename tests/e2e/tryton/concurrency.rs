@@ -2,15 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use order_service::connectors::Target;
+use connector::erp::Target;
 use serde_json::json;
-
-use super::server::Tryton;
-use super::tenant::{create, order, process_settings, shop};
 use support::database::Dialect;
 use support::process::Process;
 use support::wait::until;
 use support::world::{World, prove_within};
+
+use super::server::Tryton;
+use super::tenant::{create, order, process_settings, shop};
 
 /// More than a lease holds many times over, and little enough for a build.
 const ORDERS: usize = 200;

@@ -3,16 +3,18 @@
 use std::time::Duration;
 
 use chrono::NaiveDate;
+use connector::erp::{Gateway, MessageType, Target};
+use connector::{Failure, Receipt};
 use futures_util::future::join_all;
 use order_service::config::Secrets;
-use order_service::connectors::{Failure, Gateway, Gateways, MessageType, Receipt, Target};
+use order_service::connectors::Gateways;
 use serde_json::json;
-
-use super::server::Tryton;
-use super::tenant::{KEY, connection};
 use support::conformance::{
     Trial, check_conformance, check_mappings, check_payment_notes, check_payments_after_restore,
 };
+
+use super::server::Tryton;
+use super::tenant::{KEY, connection};
 
 /// As many as are under way at most on one connection.
 const CONCURRENT_REQUESTS: usize = 4;

@@ -1,13 +1,13 @@
 //! Configuring and checking the connection, and recovering from an invalid API key.
 
-use order_service::connectors::Target;
+use connector::erp::Target;
 use serde_json::json;
-
-use super::server::Tryton;
-use super::tenant::{self, KEY, create, order, process_settings, relay, relay_with_key, shop};
 use support::process;
 use support::relay::{make_due, operation, outcomes};
 use support::world::{World, on_both_databases};
+
+use super::server::Tryton;
+use super::tenant::{self, KEY, create, order, process_settings, relay, relay_with_key, shop};
 
 const PAUSED: &str = "SELECT pause_reason IS NOT NULL AS paused, (SELECT sum(counted_attempts) FROM outbox) AS counted_attempts FROM connections";
 

@@ -1,14 +1,14 @@
 //! An exported order keeps its lines, taxes, addresses, names and total. A rejection gives its
 //! reason.
 
-use order_service::connectors::Target;
+use connector::erp::Target;
 use serde_json::{Value, json};
-
-use super::server::Tryton;
-use super::tenant::{create, order, relay, shop, shop_at};
 use support::lossy_proxy::LossyProxy;
 use support::relay::{ManualRelay, operation, outcomes};
 use support::world::{World, on_both_databases};
+
+use super::server::Tryton;
+use super::tenant::{create, order, relay, shop, shop_at};
 
 /// An order of three lines, two rates, two addresses, and the figures of a shop that has rounded
 /// each line.

@@ -1,16 +1,16 @@
 //! Amounts of typical orders. The sale and its posted invoice match the shop's total, and the
 //! posted credit notes its refunds, to the cent.
 
-use order_service::connectors::Target;
+use connector::erp::Target;
 use order_service::store::connection::Connection;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
-
-use super::server::Tryton;
-use super::tenant::{connection, create, order, relay, shop};
 use support::lossy_proxy::LossyProxy;
 use support::relay::set;
 use support::world::{World, on_both_databases, on_postgres};
+
+use super::server::Tryton;
+use super::tenant::{connection, create, order, relay, shop};
 
 /// More time than a busy machine needs for 200 lines.
 const SETTINGS: &[(&str, &str)] = &[

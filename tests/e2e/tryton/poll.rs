@@ -1,12 +1,12 @@
 //! Polling Tryton for shipments, late tracking numbers and cancelled sales.
 
-use order_service::connectors::Target;
+use connector::erp::Target;
 use serde_json::{Value, json};
+use support::relay::poll_erps;
+use support::world::{World, on_both_databases};
 
 use super::server::Tryton;
 use super::tenant::{config, create, order, relay, shop};
-use support::relay::poll_erps;
-use support::world::{World, on_both_databases};
 
 /// Polls twice; the second poll must find nothing new. Returns number, carrier, tracking number and
 /// items of each shipment.

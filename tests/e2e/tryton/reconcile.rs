@@ -1,12 +1,12 @@
 //! Reconciliation with a real Tryton: missing, unknown and changed sales are reported, and missing
 //! ones are resent.
 
-use order_service::connectors::Target;
+use connector::erp::Target;
+use support::process;
+use support::world::{TENANT, World, on_both_databases};
 
 use super::server::Tryton;
 use super::tenant::{create, order, process_settings, relay, shop};
-use support::process;
-use support::world::{TENANT, World, on_both_databases};
 
 /// Runs the program; returns its exit code, and the difference and the reference of each line, or
 /// the whole summary.

@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
+use connector::Failure;
+use connector::erp::Target;
 use connector::stock::{Figure, Figures};
-use order_service::connectors::{Failure, Gateways, Target};
+use order_service::connectors::Gateways;
 use order_service::store::connection::Connection;
 use serde_json::{Value, json};
+use support::world::{World, on_postgres};
 
 use super::server::Tryton;
 use super::tenant::{config, connection, create, order, relay, shop};
-use support::world::{World, on_postgres};
 
 async fn figures(
     world: &World,

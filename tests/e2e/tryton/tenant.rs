@@ -2,15 +2,15 @@
 
 use std::net::SocketAddr;
 
+use connector::erp::Target;
 use order_service::config::{Config, Secrets};
-use order_service::connectors::Target;
 use order_service::store::connection::{Connection, Destination};
 use serde_json::{Value, json};
-
-use super::server::Tryton;
 use support::http::Caller;
 use support::relay::{FAST, ManualRelay, relay_config, set};
 use support::world::{TENANT, World};
+
+use super::server::Tryton;
 
 /// The variable that holds the key.
 pub const KEY: &str = "ORDERS_SECRET_TRYTON";

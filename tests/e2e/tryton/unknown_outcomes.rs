@@ -1,15 +1,15 @@
 //! Unknown outcomes: a lost response, a crash during a request, and a lock that delays the commit
 //! past the relay's timeout. Each ends with exactly one sale.
 
-use order_service::connectors::Target;
+use connector::erp::Target;
 use serde_json::json;
-
-use super::server::Tryton;
-use super::tenant::{create, order, relay, shop, shop_at};
 use support::http::Caller;
 use support::lossy_proxy::LossyProxy;
 use support::relay::{ManualRelay, make_due, operation, outcomes};
 use support::world::{World, on_both_databases};
+
+use super::server::Tryton;
+use super::tenant::{create, order, relay, shop, shop_at};
 
 /// The write requests of an export, in sequence.
 const PARTY: &str = "/party.party?";

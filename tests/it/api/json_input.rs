@@ -1,8 +1,9 @@
 //! The JSON parser accepts exactly one unambiguous value, and loses no precision.
 
-use order_service::json::{Json, MAX_LEVELS, Malformed, Number, parse};
-use proptest::prelude::*;
 use std::time::{Duration, Instant};
+
+use model::json::{Json, MAX_LEVELS, Malformed, Number, parse};
+use proptest::prelude::*;
 
 /// Far above what a linear parser needs in a debug build on a busy machine, far below what a
 /// quadratic one takes.

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 use diesel::dsl::sql;
 use diesel::sql_types::BigInt;
 use diesel::{ExpressionMethods, RunQueryDsl};
+use model::body::Body;
+use model::json;
 use model::order::Order;
-use order_service::body::Body;
 use order_service::commands::Command;
 use order_service::commands::create_order::CreateOrder;
 use order_service::db::schema::tenants;
@@ -17,12 +18,11 @@ use order_service::idempotency::key::IdempotencyKey;
 use order_service::idempotency::response::Outcome;
 use order_service::idempotency::tx::Tx;
 use order_service::idempotency::{self, RequestContext, Retention, claim};
-use order_service::json;
+use support::database::Dialect;
+use support::world::{CLIENT, TENANT, World, on_both_databases, on_postgres};
 
 use crate::workers::retention::plans::{PLAN_OF, plan, statements_of};
 use crate::workers::retention::{DAY, connect, seed};
-use support::database::Dialect;
-use support::world::{CLIENT, TENANT, World, on_both_databases, on_postgres};
 
 /// A request for a new order with this number, as `Service::submit` builds it.
 fn request(number: u32) -> RequestContext {

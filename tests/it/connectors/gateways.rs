@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use connector::Failure;
+use connector::erp::{Gateway, MessageType};
 use order_service::config::Secrets;
-use order_service::connectors::{Failure, Gateway, Gateways, MessageType, drivers};
+use order_service::connectors::{Gateways, drivers};
 use order_service::store::connection::{Connection, Destination, NO_ERP};
 use serde_json::json;
-
 use support::conformance::{
     Trial, check_conformance, check_payment_notes, check_payments_after_restore,
 };

@@ -1,13 +1,14 @@
 //! An ERP may return stale or incomplete records without an error. That must not cause a wrong
 //! final state.
 
-use order_service::connectors::{Failure, Listing, MessageType, Outgoing, Receipt};
+use connector::erp::{Listing, MessageType, Outgoing};
+use connector::{Failure, Receipt};
 use serde_json::{Value, json};
-
-use super::sales::{connection, delivery, gateway, name_of, refund, small};
 use support::odoo::{self, FakeOdoo};
 use support::scripted::Action;
 use support::tryton::{self, FakeTryton};
+
+use super::sales::{connection, delivery, gateway, name_of, refund, small};
 
 #[actix_web::test]
 async fn lagging_odoo_replica_is_retried() {

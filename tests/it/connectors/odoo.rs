@@ -1,7 +1,8 @@
 //! The Odoo gateway against a fake modelled on Odoo 19: how responses are classified at each step,
 //! and that an order creates one sales order.
 
-use order_service::connectors::{Failure, Gateway, MessageType, Outgoing, Receipt};
+use connector::erp::{Gateway, MessageType, Outgoing};
+use connector::{Failure, Receipt};
 use order_service::store::connection::Connection;
 use serde_json::{Value, json};
 

@@ -5,11 +5,11 @@ use std::fs;
 use std::process::Output;
 use std::time::Duration;
 
-use connector::{Access, Secrets, Settings};
-use order_service::connectors::http::Client;
-use order_service::connectors::webhook::receiver_test::{
+use connector::erp::webhook::receiver_test::{
     Finding, OrderTemplate, RULES, ReceiverTest, Verdict,
 };
+use connector::http::Client;
+use connector::{Access, Secrets, Settings};
 use serde_json::json;
 use support::database::{Database, Dialect};
 use support::ports::UNREACHABLE;

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use connector::Failure;
+use connector::erp::{Gateway, MessageType, Outgoing};
 use connector::outcome::FailureKind;
 use order_service::config::Secrets;
-use order_service::connectors::{Failure, Gateway, Gateways, MessageType, Outgoing};
+use order_service::connectors::Gateways;
 use order_service::store::connection::{Connection, Destination};
 use serde_json::{Value, json};
-
 use support::http::Caller;
 use support::relay::{SECRET, remote};
 use support::world::TENANT;

@@ -1,19 +1,20 @@
 //! The Tryton gateway against a fake: how responses are classified at each step, and that an order
 //! creates one sale.
 
+use connector::erp::{Gateway, Listing, MessageType};
+use connector::{Failure, Receipt};
+use model::body::Body;
+use model::json::parse;
 use model::order::Order;
-use order_service::body::Body;
-use order_service::connectors::{Failure, Gateway, Listing, MessageType, Receipt};
-use order_service::json::parse;
 use order_service::store::connection::Connection;
 use serde_json::{Value, json};
-
-use super::sales::{self, delivery, name_of, small, submit_order};
 use support::process;
 use support::relay::{FAST, ManualRelay, SECRET, make_due, operation, order, outcomes, set};
 use support::scripted::Action;
 use support::tryton::{FakeTryton, OPTIONS};
 use support::world::{TENANT, World, on_either_database};
+
+use super::sales::{self, delivery, name_of, small, submit_order};
 
 fn connection(tryton: &FakeTryton, options: &str) -> Connection {
     sales::connection("tryton", &tryton.url(), options)

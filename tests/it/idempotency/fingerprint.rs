@@ -2,11 +2,13 @@
 
 mod vectors;
 
-use model::order::Order;
-use order_service::body::{Body, List, Object, PositiveDecimal, Text};
-use order_service::idempotency::fingerprint::{Fingerprint, Intent, UnknownVersion};
-use order_service::json::{Json, parse};
 use std::collections::HashSet;
+
+use model::body::{Body, List, Object, PositiveDecimal, Text};
+use model::json::{Json, parse};
+use model::order::Order;
+use order_service::idempotency::fingerprint::{Fingerprint, Intent, UnknownVersion};
+
 use vectors::VECTORS;
 
 /// The parts of a request beside its body.
@@ -317,10 +319,10 @@ fn every_part_of_the_request_is_covered_and_parts_do_not_run_together() {
 
 #[test]
 fn a_new_optional_field_keeps_existing_fingerprints() {
-    order_service::token_enum! {
+    model::token_enum! {
         enum Priority { Normal = "normal", High = "high", }
     }
-    order_service::body! {
+    model::body! {
         /// As it is.
         struct Now {
             /// How much.
@@ -358,7 +360,7 @@ fn a_new_optional_field_keeps_existing_fingerprints() {
 
 #[test]
 fn a_changed_limit_changes_no_fingerprint() {
-    order_service::body! {
+    model::body! {
         /// As it is.
         struct Wide {
             /// Said by the customer.

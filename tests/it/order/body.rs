@@ -6,9 +6,9 @@ mod properties;
 mod rules;
 mod violations;
 
+use model::body::{Body, Violation};
+use model::json::{Json, parse};
 use model::order::Order;
-use order_service::body::{Body, Violation};
-use order_service::json::{Json, parse};
 
 fn json(text: &str) -> Json {
     parse(text.as_bytes()).unwrap_or_else(|malformed| panic!("{text}: {malformed}"))

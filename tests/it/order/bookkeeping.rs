@@ -6,12 +6,13 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use connector::erp::{Gateway, MessageType, Outgoing, Verification};
+use connector::{Failure, Receipt};
 use model::ledger::DocumentKind;
 use model::sale::{
     DocumentOrigin, DocumentStatus, ErpId, MailStatus, MisplacedRevenue, MoneyBooking, MoneyOrigin,
     MoneyStatus, NextInvoice, OpenItem, Sale, SaleBooks, SaleDocument, SaleMoney, UnassignedMoney,
 };
-use order_service::connectors::{Failure, Gateway, MessageType, Outgoing, Receipt, Verification};
 use order_service::db::{Db, Pool, Timestamp};
 use order_service::idempotency::Retention;
 use order_service::issues;
@@ -26,11 +27,11 @@ use order_service::workers::reconcile::{Event, Reconciler};
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-
-use crate::desk::repairs::Operator;
 use support::checks::{exported, open_sale, posted_invoice};
 use support::relay::{relay_config, set};
 use support::world::{TENANT, World, on_both_databases, on_either_database};
+
+use crate::desk::repairs::Operator;
 
 const BOOKKEEPING: &str = "order.bookkeeping_due";
 const INVOICE_AND_PAY_OUT: &str = r#"{"bookkeeping":{"invoice":"paid","payOutRefunds":true}}"#;

@@ -759,7 +759,7 @@ impl ErpCase {
         });
         erp::SaleFacts {
             order_id: "o".into(),
-            mappings: order_service::connectors::mapping::Mappings::default(),
+            mappings: connector::erp::mapping::Mappings::default(),
             ledger: self.refunds.add_to(ledger),
             erased: false,
             is_current: self.is_current,

@@ -4,14 +4,11 @@ use std::process::Output;
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
-use order_service::connectors::{
-    Failure, Gateway, Listed, Listing, MessageType, Outgoing, Receipt, Verification,
-};
+use connector::erp::{Gateway, Listed, Listing, MessageType, Outgoing, Verification};
+use connector::{Failure, Receipt};
 use order_service::db::{self, Pool};
 use order_service::workers::reconcile::{Event, Finding, FindingKind, Reconciler, Summary};
 use serde_json::{Value, json};
-
-use crate::issues::list;
 use support::database::Database;
 use support::erp::{FakeErp, Step};
 use support::http::Caller;
@@ -22,6 +19,8 @@ use support::relay::{
     order, relay_config, shop_with,
 };
 use support::world::{TENANT, World, on_either_database};
+
+use crate::issues::list;
 
 const WINDOW_IS_OVER: &[(&str, &str)] = &[("ORDERS_ERP_SETTLE", "0s")];
 

@@ -2,10 +2,10 @@
 //! runs against a real ERP.
 
 use chrono::TimeDelta;
-use order_service::connectors::mapping::Source;
-use order_service::connectors::{
-    Failure, Gateway, Gateways, Listed, Listing, MessageType, Outgoing, Receipt,
-};
+use connector::erp::mapping::Source;
+use connector::erp::{Gateway, Listed, Listing, MessageType, Outgoing};
+use connector::{Failure, Receipt};
+use order_service::connectors::Gateways;
 use order_service::db;
 use order_service::store::connection::Connection;
 use serde_json::json;

@@ -1,12 +1,12 @@
 //! A sample body for each webhook. All are about one order of mugs at 11.90 EUR each, including 19 %
 //! of tax. A test checks each sample against its schema.
 
+use connector::erp::MessageType;
+use connector::erp::webhook::SALE_NOT_FOUND;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 
 use crate::api::annotations::examples::{ORDER_ID, TIMESTAMP};
-use crate::connectors::MessageType;
-use crate::connectors::webhook::SALE_NOT_FOUND;
 use crate::outbox::Kind;
 
 const PAYMENT_ID: &str = "pay_019adb5a34c27f10b6c9f1b0d5a1e9c4";

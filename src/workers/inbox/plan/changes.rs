@@ -6,11 +6,11 @@
 //! does not change, and a corrected address for as long as the shop's address does not change.
 
 use connector::shop::{AmbiguousLine, Stage};
+use model::body::Body;
 use model::order::diff::{self, ChangedField, OrderChange};
 use model::order::{Address, Order};
 
 use super::{InboxCommand, InboxPlanner, OurOrder};
-use crate::body::Body;
 use crate::issues::{Issue, IssueCode, IssueState};
 
 pub(super) const CHANGE_ISSUES: &[IssueCode] =

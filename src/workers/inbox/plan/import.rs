@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use connector::shop::{Snapshot, Stage};
+use model::body::Body;
 use model::ledger::Balance;
 use rust_decimal::Decimal;
 
 use super::{EventKind, InboxAction, InboxCommand, InboxPlanner, SAME_SECOND};
-use crate::body::Body;
 use crate::db::Timestamp;
 use crate::issues::{Issue, IssueCode, IssueState};
 

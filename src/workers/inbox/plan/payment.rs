@@ -2,6 +2,7 @@
 
 use connector::shop::{ShopPayment, ShopRefund};
 use model::ledger::OrderState;
+use model::money::{Currency, exact};
 use rust_decimal::Decimal;
 use serde_json::json;
 
@@ -9,7 +10,6 @@ use super::refunds::PendingRefunds;
 use super::{InboxCommand, InboxPlanner, OurOrder};
 use crate::db;
 use crate::issues::{Issue, IssueCode, IssueState};
-use crate::money::{Currency, exact};
 use crate::problem::Code;
 
 /// The issues that ask an operator to book the payment.

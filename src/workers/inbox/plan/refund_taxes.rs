@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn the_tax_of_each_line_gets_the_rate_at_which_it_was_sold() {
-        let order = Order::read(&crate::json::parse(ORDER.as_bytes()).unwrap()).unwrap();
+        let order = Order::read(&model::json::parse(ORDER.as_bytes()).unwrap()).unwrap();
 
         for (amount, lines, expected) in [
             ("11.90", "mug 11.90 1.90", "19:1.90"),

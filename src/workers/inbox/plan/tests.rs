@@ -3,14 +3,14 @@
 
 use chrono::TimeDelta;
 use connector::shop::{ShopPayment, ShopRefundLine};
+use model::body::Body;
 use model::ledger::{CancelledBy, Fulfilment, Ledger, LedgerEvent, OrderState, StoredLedger};
+use model::money::{Currency, exact};
 use model::order::Order;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::body::Body;
 use crate::issues::{IssueCode as C, refund_subject};
-use crate::money::{Currency, exact};
 
 const CANCELLING: OrderState = OrderState::Cancelling(CancelledBy::Operator);
 const CANCELLED: OrderState = OrderState::Cancelled(CancelledBy::Operator);
@@ -31,7 +31,7 @@ fn order(total: u32) -> Order {
         "items": [{"lineId": "1", "sku": "MUG", "name": "Mug", "qty": 1, "total": total}],
         "totals": {"net": total, "tax": "0", "gross": total},
     });
-    Order::parse(&crate::json::parse(body.to_string().as_bytes()).unwrap()).unwrap()
+    Order::parse(&model::json::parse(body.to_string().as_bytes()).unwrap()).unwrap()
 }
 
 fn refund(id: &str, amount: u32) -> ShopRefund {
@@ -235,7 +235,7 @@ impl InboxFacts {
     fn credited(self) -> InboxFacts {
         let body = json!({"orderId": "ord_1", "amount": "10", "currency": "EUR", "items": [{"lineId": "1", "qty": "0.5"}]});
         let refund =
-            Body::parse(&crate::json::parse(body.to_string().as_bytes()).unwrap()).unwrap();
+            Body::parse(&model::json::parse(body.to_string().as_bytes()).unwrap()).unwrap();
         self.here(|ours| {
             ours.ledger = ours
                 .ledger
@@ -464,7 +464,7 @@ fn changes() {
 fn corrected_addresses() {
     let address = |company: &str, city: &str| {
         let body = json!({"company": company, "city": city}).to_string();
-        Some(model::order::Address::parse(&crate::json::parse(body.as_bytes()).unwrap()).unwrap())
+        Some(model::order::Address::parse(&model::json::parse(body.as_bytes()).unwrap()).unwrap())
     };
     // The shop had Bon, which was corrected to Bonn here.
     let corrected = |facts: InboxFacts, company, city| {

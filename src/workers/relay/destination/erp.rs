@@ -2,11 +2,13 @@
 
 use std::time::Instant;
 
-use crate::connectors::http::{Peer, response_timeout};
-use crate::connectors::{Gateway, Gateways, MessageType, Outgoing, Verification};
+use connector::deadline::{await_response, work_until};
+use connector::erp::{Gateway, MessageType, Outgoing, Verification};
+use connector::http::{Peer, response_timeout};
+
+use crate::connectors::Gateways;
 use crate::outbox::Leased;
 use crate::store::connection::Connection;
-use crate::store::connection::deadline::{await_response, work_until};
 use crate::store::connection::outcome::{Failure, Receipt};
 use crate::workers::relay::deliver::Transport;
 use crate::workers::relay::policy::DeliveryPolicy;

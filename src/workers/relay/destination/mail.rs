@@ -4,7 +4,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use crate::connectors::{Email, Mailer, Mailers, Verification};
+use connector::erp::Verification;
+use smtp::{Email, Mailer, Mailers};
+
 use crate::outbox::Leased;
 use crate::store::connection::Connection;
 use crate::store::connection::outcome::{Failure, Receipt};

@@ -3,18 +3,20 @@
 
 use std::time::Instant;
 
+use connector::deadline::{await_response, work_until};
+use connector::erp::Verification;
 use connector::erp::webhook::{self, ShopWebhook};
 use connector::http::{Peer, nothing_changed, response_timeout};
 use connector::shop::{ShopGateway, ShopMessage, ShopOutgoing, Subject};
+use model::json;
 
-use crate::connectors::{self, Gateways, Verification};
+use crate::connectors::{self, Gateways};
+use crate::db;
 use crate::outbox::{Kind, Leased};
-use crate::store::connection::deadline::{await_response, work_until};
 use crate::store::connection::outcome::{Failure, Receipt};
 use crate::store::connection::{Connection, NO_ERP};
 use crate::workers::relay::deliver::Transport;
 use crate::workers::relay::policy::DeliveryPolicy;
-use crate::{db, json};
 
 const ACCEPTED: Receipt = Receipt {
     erp_reference: None,

@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 
-use order_service::body::code;
+use model::body::code;
 use order_service::problem::{CATALOGUE, Retry, Storage};
 
 use super::stored;

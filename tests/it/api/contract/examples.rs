@@ -156,9 +156,9 @@ fn the_decimal_schema_accepts_what_the_service_accepts() {
         let body = format!(
             r#"{{"currency":"EUR","customerId":"c","items":[{{"sku":"a","qty":"{text}"}}]}}"#
         );
-        let body = order_service::json::parse(body.as_bytes()).expect("JSON");
+        let body = model::json::parse(body.as_bytes()).expect("JSON");
         assert_eq!(
-            <model::order::Order as order_service::body::Body>::parse(&body).is_ok(),
+            <model::order::Order as model::body::Body>::parse(&body).is_ok(),
             valid,
             "{text:?}"
         );

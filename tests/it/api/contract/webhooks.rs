@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use order_service::connectors::MessageType;
+use connector::erp::MessageType;
 use order_service::outbox::Kind;
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use super::{closed, faults, made, stored};
-use crate::commands::every_command::client;
 use support::database::Dialect;
 use support::http::send;
 use support::relay::connect_sandbox;
 use support::world::{TENANT, prove};
+
+use super::{closed, faults, made, stored};
+use crate::commands::every_command::client;
 
 #[test]
 fn every_outgoing_event_type_is_documented() {

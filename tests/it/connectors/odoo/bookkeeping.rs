@@ -1,15 +1,16 @@
 //! How the steps of the bookkeeping are sent: what each costs, and what follows a rejection or a
 //! lost response. Which step is due is tested in the model, and Odoo's reactions on a real Odoo.
 
+use connector::Failure;
+use connector::erp::{Gateway, MessageType, Outgoing};
 use model::body::Body;
 use model::ledger::{Ledger, OrderState, RefundEntry, StoredLedger};
-use order_service::connectors::{Failure, Gateway, MessageType, Outgoing};
 use serde_json::{Value, json};
+use support::odoo::FakeOdoo;
+use support::scripted::Action;
 
 use super::{connection, created};
 use crate::connectors::sales::{self, delivery};
-use support::odoo::FakeOdoo;
-use support::scripted::Action;
 
 const OPTIONS: &str = r#"{"database":"shop","taxes":{"19":14},"journals":{"card":6},
     "bookkeeping":{"invoice":"paid","payOutRefunds":true}}"#;

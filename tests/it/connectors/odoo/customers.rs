@@ -1,14 +1,15 @@
 //! Creating Odoo contacts, and telling buyers apart. Finding a customer by VAT number, and an
 //! address again, is tested against the real Odoo.
 
-use order_service::connectors::{Failure, MessageType, Outgoing, Receipt};
+use connector::erp::{MessageType, Outgoing};
+use connector::{Failure, Receipt};
 use order_service::store::connection::Connection;
 use serde_json::{Value, json};
+use support::odoo::{FakeOdoo, OPTIONS};
+use support::scripted::Action;
 
 use super::{connection, created, gateway, orders};
 use crate::connectors::sales::{self, delivery};
-use support::odoo::{FakeOdoo, OPTIONS};
-use support::scripted::Action;
 
 #[actix_web::test]
 async fn contacts_are_created_once_and_never_updated() {

@@ -1,13 +1,14 @@
 //! An external id may resolve to no visible record, or to the wrong one: after a rolled-back
 //! import, or for a user without permission. Both were observed on Odoo 19.
 
-use order_service::connectors::{Failure, MessageType, Outgoing, Receipt};
+use connector::erp::{MessageType, Outgoing};
+use connector::{Failure, Receipt};
 use serde_json::{Value, json};
+use support::odoo::FakeOdoo;
+use support::scripted::Action;
 
 use super::{connection, created, gateway, orders};
 use crate::connectors::sales::{self, delivery, refund, small};
-use support::odoo::FakeOdoo;
-use support::scripted::Action;
 
 /// The cache shows no record, or, after a crash of PostgreSQL, the record of another customer. It
 /// stays wrong after the import, as in a process that did not get that request.

@@ -1,14 +1,15 @@
 //! Totals, taxes and payments in Odoo. A mismatch is reported before the sale is confirmed.
 
+use connector::Failure;
+use connector::erp::MessageType;
+use connector::erp::mapping::Source;
 use connector::outcome::FailureKind;
-use order_service::connectors::mapping::Source;
-use order_service::connectors::{Failure, MessageType};
 use serde_json::{Value, json};
+use support::odoo::FakeOdoo;
+use support::scripted::Action;
 
 use super::{connection, created, gateway, orders};
 use crate::connectors::sales::{self, delivery};
-use support::odoo::FakeOdoo;
-use support::scripted::Action;
 
 /// The totals of a sales order: without tax, and with tax.
 #[expect(clippy::disallowed_methods, reason = "Odoo itself says binary floats")]

@@ -1,12 +1,12 @@
 //! Each refund creates one draft credit note, and never blocks orders.
 
-use order_service::connectors::{Failure, Receipt};
+use connector::{Failure, Receipt};
 use serde_json::{Value, json};
+use support::odoo::FakeOdoo;
+use support::scripted::Action;
 
 use super::{connection, created, gateway, orders};
 use crate::connectors::sales::{self, refund};
-use support::odoo::FakeOdoo;
-use support::scripted::Action;
 
 fn order() -> Value {
     json!({"customerId": "c", "currency": "EUR", "pricesIncludeTax": true, "totals": {"gross": "64.87"}, "items": [

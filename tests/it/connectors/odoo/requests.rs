@@ -1,11 +1,11 @@
 //! What an order costs in requests, and the limits of the cache that saves some.
 
-use order_service::connectors::{MessageType, Outgoing};
+use connector::erp::{MessageType, Outgoing};
 use serde_json::{Value, json};
+use support::odoo::FakeOdoo;
 
 use super::{connection, created, gateway};
 use crate::connectors::sales::{self, delivery, small};
-use support::odoo::FakeOdoo;
 
 const OPTIONS: &str = r#"{"database":"shop","taxes":{"19":14},"journals":{"card":6}}"#;
 

@@ -1,14 +1,14 @@
 //! Revenue accounts and the reason for a tax-free sale: what `erp check` says of them, and that a
 //! draft is posted once its setting is made. Which draft passes is tested in the model.
 
+use connector::erp::{Gateway, MessageType};
 use model::body::Body;
 use model::ledger::{Ledger, OrderState, StoredLedger};
-use order_service::connectors::{Gateway, MessageType};
 use serde_json::{Value, json};
+use support::odoo::FakeOdoo;
 
 use super::{connection, created, orders};
 use crate::connectors::sales::{self, delivery};
-use support::odoo::FakeOdoo;
 
 fn german_odoo() -> FakeOdoo {
     let odoo = FakeOdoo::start();

@@ -1,15 +1,16 @@
 //! Other versions than 19: JSON-RPC against responses recorded from 17 and 18, and what is known of
 //! 20. The translation of fields is tested in the crate, with the same recordings.
 
-use order_service::connectors::{Failure, Gateway, MessageType};
+use connector::Failure;
+use connector::erp::{Gateway, MessageType};
 use serde_json::{Value, json};
-
-use super::{connection, created, gateway, orders};
-use crate::connectors::sales::{self, name_of, small};
 use support::erp::{Request, http_response};
 use support::odoo::{FakeOdoo, Odoo};
 use support::relay::SECRET;
 use support::scripted::{Action, Behaviour, Scripted};
+
+use super::{connection, created, gateway, orders};
+use crate::connectors::sales::{self, name_of, small};
 
 const ODOO_17: &str = include_str!("../../../payloads/odoo/17.json");
 const ODOO_18: &str = include_str!("../../../payloads/odoo/18.json");

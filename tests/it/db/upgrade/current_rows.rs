@@ -1,19 +1,19 @@
 //! The database that version 0.4.0 has worked on. `current_rows/README.md` lists its orders.
 
-use order_service::connectors::Capabilities;
+use connector::erp::Capabilities;
 use order_service::db::Db;
 use order_service::issues::IssueList;
 use order_service::order::{decision, ledger};
 use order_service::store::order;
 use serde_json::{Value, json};
-
-use super::{DIALECTS, Saved};
 use support::database::{Database, Dialect};
 use support::erp::FakeErp;
 use support::process;
 use support::relay::{ManualRelay, make_due_on, poll_erps_on, relay_config};
 use support::samples::{Sample, SampleReceiver};
 use support::settings::config;
+
+use super::{DIALECTS, Saved};
 
 /// The payment of order 39 and its refund of 5.00 were booked by hand.
 #[test]

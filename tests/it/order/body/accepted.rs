@@ -1,9 +1,10 @@
 //! Valid orders and their normalised form.
 
-use super::{json, line_with, order_of_lines, order_with, taken};
+use model::body::Body;
+use model::money::exact;
 use model::order::{LineKind, Order};
-use order_service::body::Body;
-use order_service::money::exact;
+
+use super::{json, line_with, order_of_lines, order_with, taken};
 
 #[test]
 fn a_minimal_order_gets_its_defaults() {

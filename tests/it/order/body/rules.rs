@@ -1,9 +1,10 @@
 //! Validation rules that span several fields: customer, product, related lines, signs and totals.
 
-use super::{codes, line_with, order_of_lines, order_with, rejected, taken};
+use model::body::Body;
+use model::money::exact;
 use model::order::Order;
-use order_service::body::Body;
-use order_service::money::exact;
+
+use super::{codes, line_with, order_of_lines, order_with, rejected, taken};
 
 const NONE: [&str; 0] = [];
 

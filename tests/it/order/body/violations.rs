@@ -1,8 +1,10 @@
 //! Invalid fields: the pointer, code and message of each violation.
 
-use super::{codes, line_with, order_of_lines, order_with, rejected};
-use order_service::body::{Violations, code};
 use std::collections::HashSet;
+
+use model::body::{Violations, code};
+
+use super::{codes, line_with, order_of_lines, order_with, rejected};
 
 #[test]
 fn all_violations_are_reported_at_once() {

@@ -1,11 +1,11 @@
 //! What each combination of a report's sections leads to. These tests need no database.
 
+use connector::erp::mapping::Mappings;
 use model::body::Body;
 use model::comparison::{Figure, RecordedPayment};
+use model::json;
 use model::ledger::{Ledger, LedgerEvent, StateEvent};
 use model::sale::report::SaleReport;
-use order_service::connectors::mapping::Mappings;
-use order_service::json;
 use order_service::workers::erp_sync::plan::{Action, SaleFacts, plan};
 use serde_json::{Value, json};
 

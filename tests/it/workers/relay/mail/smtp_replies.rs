@@ -3,16 +3,16 @@
 use std::time::{Duration, Instant};
 
 use order_service::config::Secrets;
-use order_service::connectors::{Email, Mailer, Mailers};
 use order_service::store::connection::outcome::{Failure, Outcome, Receipt};
 use order_service::store::connection::{Connection, Destination};
 use serde_json::json;
-
-use super::{ask, order, shop_with_mail, stands};
+use smtp::{Email, Mailer, Mailers};
 use support::ports::UNREACHABLE;
 use support::relay::{ManualRelay, SECRET, make_due, operation, remote};
 use support::smtp::{FROM, FakeSmtp, Phase, Step};
 use support::world::{World, on_either_database};
+
+use super::{ask, order, shop_with_mail, stands};
 
 fn mailer(url: &str, allow_private: bool) -> Result<Mailer, Failure> {
     let secrets = Secrets::from_iter([(SECRET.0.to_owned(), SECRET.1.to_owned())]);
