@@ -1,9 +1,13 @@
-//! The registry of connectors: the only module that names the crates that implement them.
+//! The connectors of this program, and what a tenant's ERP can do.
+//!
+//! This crate names no ERP and no shop. The program [registers](register) its connectors once, at its
+//! start, and they are looked up here by the `kind` that a connection stores.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use connector::erp::bookkeeping::Bookkeeping;
-use connector::erp::{Capabilities, Driver, Gateway, none, sandbox, webhook};
+use connector::erp::{Capabilities, Driver, Gateway};
 use connector::shop::ShopConnector;
 use connector::{Access, Failure, Secrets, Settings, http};
 
@@ -11,16 +15,35 @@ use crate::db::{Db, DbError};
 use crate::id::TenantId;
 use crate::store::connection::{self, Destination};
 
+/// The connectors that a program is built with.
+#[allow(missing_debug_implementations, reason = "connectors have no Debug")]
+pub struct Connectors {
+    /// Creates a driver for each kind of ERP. A driver holds the state that its gateways share, so
+    /// each [`Gateways`] gets its own.
+    pub drivers: fn() -> Vec<Box<dyn Driver>>,
+    /// The connector of each kind of shop.
+    pub shops: &'static [&'static dyn ShopConnector],
+}
+
+static REGISTERED: OnceLock<Connectors> = OnceLock::new();
+
+/// Sets the connectors of this process. Call it before anything else of this crate. Later calls
+/// change nothing.
+pub fn register(connectors: Connectors) {
+    REGISTERED.get_or_init(|| connectors);
+}
+
+/// An empty default would make every ERP look as if it could do nothing, so this panics instead.
+fn registered() -> &'static Connectors {
+    REGISTERED
+        .get()
+        .expect("the program registers its connectors at its start")
+}
+
 /// The drivers of all supported ERPs.
 #[must_use]
 pub fn drivers() -> Vec<Box<dyn Driver>> {
-    vec![
-        Box::new(sandbox::SandboxDriver::default()),
-        Box::new(tryton::TrytonDriver::default()),
-        Box::new(odoo::OdooDriver::default()),
-        Box::new(webhook::WebhookDriver),
-        Box::new(none::NoErpDriver),
-    ]
+    (registered().drivers)()
 }
 
 /// The driver of this kind of ERP.
@@ -74,12 +97,15 @@ pub fn reports_on_request(erp: &connection::Connection) -> bool {
 }
 
 /// The connectors of all supported shop platforms.
-pub const SHOPS: &[&dyn ShopConnector] = &[&woocommerce::WooCommerce];
+#[must_use]
+pub fn shops() -> &'static [&'static dyn ShopConnector] {
+    registered().shops
+}
 
 /// The connector for shops of this kind.
 #[must_use]
 pub fn shop(kind: &str) -> Option<&'static dyn ShopConnector> {
-    SHOPS
+    shops()
         .iter()
         .copied()
         .find(|connector| connector.kind() == kind)

@@ -106,6 +106,8 @@ enum Retention {
 }
 
 fn main() -> ExitCode {
+    app::connectors::register();
+
     let result = run(Cli::parse().command);
     match result {
         Ok(code) => code,

@@ -33,6 +33,7 @@ use crate::workers::retention::Cleaner;
 use crate::{desk, outbox};
 
 mod background;
+pub mod connectors;
 mod database;
 mod standalone_relay;
 

@@ -134,7 +134,7 @@ pub(crate) struct Notify {
 }
 
 fn platforms() -> impl Iterator<Item = &'static str> {
-    connectors::SHOPS.iter().map(|connector| connector.kind())
+    connectors::shops().iter().map(|connector| connector.kind())
 }
 
 pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {

@@ -72,7 +72,8 @@ fn delivery(sent: &[u8]) {
         },
         String::from_utf8_lossy(body),
     );
-    for connector in connectors::SHOPS {
+    order_service::app::connectors::register();
+    for connector in connectors::shops() {
         let _ = connector.authenticate(&webhook, Some("tajne & <heslo>"));
         let _ = connector.foreign_sender(&webhook, "https://shop.example");
         let Ok(snapshot) = connector.snapshot(&payload, "shop", "{}") else {

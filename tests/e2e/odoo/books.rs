@@ -6,7 +6,7 @@ use std::time::Duration;
 use connector::Failure;
 use connector::erp::{Gateway, MessageType, Outgoing};
 use model::body::Body;
-use order_service::connectors::{self, Gateways};
+use order_service::connectors;
 use order_service::store::connection::Connection;
 use serde_json::{Value, json};
 use support::conformance::Trial;
@@ -29,7 +29,7 @@ pub fn gateway(odoo: &Odoo, more: &Value) -> Box<dyn Gateway> {
         options: odoo.options_with(more),
         ..connection(odoo, odoo.address())
     };
-    Gateways::new(secrets(odoo), Duration::from_mins(4), true)
+    support::connectors::gateways(secrets(odoo), Duration::from_mins(4), true)
         .open(&connection)
         .expect("the options are valid")
 }
@@ -38,6 +38,7 @@ pub fn gateway(odoo: &Odoo, more: &Value) -> Box<dyn Gateway> {
 pub fn order(payload: &str, change: impl FnOnce(&mut Value)) -> Value {
     let mut payload: Value = serde_json::from_str(payload).expect("JSON");
     change(&mut payload);
+    support::connectors::register();
     let shop = connectors::shop("woocommerce").expect("it is built in");
     let snapshot = shop
         .snapshot(&payload.to_string(), "web", SHOP_SETTINGS)

@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use connector::price_sync::{ErpPrice, ErpPrices};
-use order_service::connectors::Gateways;
 use serde_json::json;
+use support::world::{World, on_postgres};
 
 use super::server::Odoo;
 use super::tenant::{Tenant, connection, secrets};
-use support::world::{World, on_postgres};
 
 async fn prices(odoo: &Odoo) -> ErpPrices {
-    let gateways = Gateways::new(secrets(odoo), Duration::from_mins(4), true);
+    let gateways = support::connectors::gateways(secrets(odoo), Duration::from_mins(4), true);
     let gateway = gateways.open(&connection(odoo, odoo.address()));
     let gateway = gateway.expect("the connection is valid");
     gateway.prices(&|_| ()).await.expect("Odoo responds")

@@ -5,7 +5,6 @@ use std::time::Duration;
 use chrono::NaiveDate;
 use connector::erp::MessageType;
 use futures_util::future::join_all;
-use order_service::connectors::Gateways;
 use serde_json::{Value, json};
 use support::conformance::{
     Trial, check_conformance, check_mappings, check_payment_notes, check_payments_after_restore,
@@ -18,7 +17,7 @@ use super::tenant::{Tenant, connection, secrets};
 #[actix_web::test]
 async fn gateway_passes_the_conformance_suite() {
     let odoo = Odoo::start();
-    let gateways = Gateways::new(secrets(&odoo), Duration::from_mins(4), true);
+    let gateways = support::connectors::gateways(secrets(&odoo), Duration::from_mins(4), true);
     let gateway = gateways
         .open(&connection(&odoo, odoo.address()))
         .expect("it is well configured");

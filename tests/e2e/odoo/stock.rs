@@ -2,7 +2,6 @@
 
 use connector::Failure;
 use connector::stock::{Figure, Figures};
-use order_service::connectors::Gateways;
 use order_service::store::connection::Connection;
 use serde_json::{Value, json};
 use support::world::{World, on_postgres};
@@ -17,7 +16,7 @@ async fn figures(tenant: &Tenant<'_>, warehouses: &[i64]) -> Result<Figures, Fai
         options: options.to_string(),
         ..connection
     };
-    let gateway = Gateways::new(
+    let gateway = support::connectors::gateways(
         secrets(&tenant.odoo),
         std::time::Duration::from_mins(4),
         true,

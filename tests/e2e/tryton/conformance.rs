@@ -21,7 +21,7 @@ const CONCURRENT_REQUESTS: usize = 4;
 
 fn gateways(tryton: &Tryton) -> Gateways {
     let secrets = Secrets::from_iter([(KEY.to_owned(), tryton.bearer().to_owned())]);
-    Gateways::new(secrets, Duration::from_secs(25), true)
+    support::connectors::gateways(secrets, Duration::from_secs(25), true)
 }
 
 fn gateway(tryton: &Tryton, target: Target) -> Box<dyn Gateway> {

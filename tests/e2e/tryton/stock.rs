@@ -5,7 +5,6 @@ use std::time::Duration;
 use connector::Failure;
 use connector::erp::Target;
 use connector::stock::{Figure, Figures};
-use order_service::connectors::Gateways;
 use order_service::store::connection::Connection;
 use serde_json::{Value, json};
 use support::world::{World, on_postgres};
@@ -23,7 +22,7 @@ async fn figures(
         options,
         ..connection(tryton, tryton.address(), Target::Confirmed)
     };
-    let gateways = Gateways::new(
+    let gateways = support::connectors::gateways(
         config(world, tryton.bearer(), &[]).secrets,
         Duration::from_mins(2),
         true,

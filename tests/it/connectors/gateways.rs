@@ -25,7 +25,7 @@ fn connection(kind: &str, url: &str) -> Connection {
 
 fn gateways() -> Gateways {
     let secrets = Secrets::from_iter([(SECRET.0.to_owned(), SECRET.1.to_owned())]);
-    Gateways::new(secrets, Duration::from_secs(5), true)
+    support::connectors::gateways(secrets, Duration::from_secs(5), true)
 }
 
 fn each_gateway(
@@ -113,6 +113,7 @@ async fn every_gateway_passes_the_conformance_suite() {
     let gateways = each_gateway(&erp, &tryton, &odoo);
     // Where there is no ERP nobody promises anything.
     let has_line = |kind: &str| kind == NO_ERP || gateways.iter().any(|(known, _)| *known == kind);
+    support::connectors::register();
     assert!(
         drivers().iter().all(|driver| has_line(driver.name())),
         "one has no line"

@@ -6,7 +6,6 @@ use connector::Failure;
 use connector::erp::{Gateway, MessageType, Outgoing};
 use connector::outcome::FailureKind;
 use order_service::config::Secrets;
-use order_service::connectors::Gateways;
 use order_service::store::connection::{Connection, Destination};
 use serde_json::{Value, json};
 use support::http::Caller;
@@ -24,7 +23,7 @@ pub fn connection(kind: &str, url: &str, options: &str) -> Connection {
 /// The gateway of a connection.
 pub fn gateway(connection: &Connection) -> Box<dyn Gateway> {
     let secrets = Secrets::from_iter([(SECRET.0.to_owned(), SECRET.1.to_owned())]);
-    let gateways = Gateways::new(secrets, Duration::from_secs(5), true);
+    let gateways = support::connectors::gateways(secrets, Duration::from_secs(5), true);
     gateways
         .open(connection)
         .unwrap_or_else(|failure| panic!("{failure}"))

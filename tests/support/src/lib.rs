@@ -4,6 +4,7 @@
 pub mod checks;
 pub mod cluster;
 pub mod conformance;
+pub mod connectors;
 pub mod database;
 pub mod erp;
 pub mod head;

@@ -15,8 +15,11 @@ pub const QUIET: [(&str, &str); 6] = [
 ];
 
 /// The configuration for a service on this database and a free port. `settings` override it, and
-/// may include connection secrets.
+/// may include connection secrets. Whatever gets a configuration also needs the connectors, so they
+/// are registered here.
 pub fn config(database_url: &str, settings: &[(&str, &str)]) -> Config {
+    crate::connectors::register();
+
     let database_url = &*patient(database_url);
     let mut map = BTreeMap::from([
         ("DATABASE_URL", database_url),
