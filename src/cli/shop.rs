@@ -14,7 +14,8 @@ use order_service::issues::health::ConnectionId;
 use order_service::store::api_key;
 use order_service::store::audit_log::security::Action;
 use order_service::store::connection::{Connection, Destination, NO_ERP};
-use order_service::store::shop::{self, Shop, events, snapshots};
+use order_service::store::shop::{self, Shop};
+use order_service::workers::inbox::queries::{applied_snapshots, event_queue};
 use order_service::workers::inbox::{ShopApis, save_shop};
 use serde_json::{Value, json};
 
@@ -400,7 +401,7 @@ fn second_channel(first: &str) -> CliError {
 fn save(db: &mut Db, shop: &Shop, from: Option<NaiveDate>) -> Result<(), CliError> {
     // Before saving, because the shop is polled as soon as it is saved.
     if from.is_some() && shop.url.is_some() {
-        snapshots::delete_skipped(db, shop)?;
+        applied_snapshots::delete_skipped(db, shop)?;
     }
     save_shop(db, shop.clone())?;
 
@@ -497,7 +498,7 @@ fn check(config: &Config, db: &mut Db, shop: &Shop) -> Result<(), CliError> {
             printable(error)
         )?;
     }
-    match events::last_received_at(db, shop)? {
+    match event_queue::last_received_at(db, shop)? {
         Some(last) => writeln!(
             stdout(),
             "last event, by webhook or poll: {}",

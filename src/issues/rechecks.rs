@@ -9,10 +9,10 @@ use super::stored::{exists_for, is_open, orders_with};
 use crate::db::schema::{issues, orders};
 use crate::db::{Db, DbError, LOCK_WAIT};
 use crate::id::TenantId;
-use crate::on_db;
 use crate::store::order::OrderRow;
-use crate::store::shop::events::{self, Source, of_order};
+use crate::store::shop::events::{self, Source};
 use crate::store::shop::{self, OrderKey, Shop};
+use crate::{of_order, on_db};
 
 /// The most orders that one call of [`changed_orders`] returns.
 const MAX_CHANGED_ORDERS: i64 = 1_000;

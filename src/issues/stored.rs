@@ -14,9 +14,8 @@ use crate::db::schema::issues;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::store::order::OrderRow;
-use crate::store::shop::events::of_order;
 use crate::store::shop::{OrderKey, Shop};
-use crate::{on_db, text_enum};
+use crate::{of_order, on_db, text_enum};
 
 text_enum! {
     /// Whether an issue still needs an operator.

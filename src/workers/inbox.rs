@@ -23,11 +23,13 @@ use crate::db::{Db, DbError, LOCK_WAIT, Pools};
 use crate::problem::Problem;
 use crate::store::api_key::{self, internal};
 use crate::store::shop::{self, Shop};
+use crate::workers::inbox::queries::{event_queue, shop_poll};
 use crate::{connectors, issues, workers};
 
 pub mod plan;
 mod poll;
 mod process;
+pub mod queries;
 mod restored_shop;
 mod staleness;
 
@@ -135,7 +137,7 @@ impl Inbox {
     async fn with_events_due(&self) -> Result<Vec<Shop>, DbError> {
         self.pools
             .reads
-            .run(shop::with_events_due)
+            .run(event_queue::with_events_due)
             .await
             .inspect_err(|_| self.note_outage())
     }
@@ -150,7 +152,7 @@ impl Inbox {
         }
         self.pools
             .reads
-            .run(shop::with_poll_due)
+            .run(shop_poll::with_poll_due)
             .await
             .inspect_err(|_| self.note_outage())
     }

@@ -6,7 +6,8 @@ use std::io::{Write, stdout};
 use connector::shop::FieldMeaning;
 use order_service::connectors;
 use order_service::db::Db;
-use order_service::store::shop::{Shop, snapshots};
+use order_service::store::shop::Shop;
+use order_service::workers::inbox::queries::applied_snapshots;
 
 use crate::cli::{CliError, printable};
 
@@ -24,7 +25,7 @@ struct Usage {
 pub(super) fn print(db: &mut Db, shop: &Shop) -> Result<(), CliError> {
     let connector =
         connectors::shop(&shop.kind).ok_or("this build has no connector for the shop")?;
-    let payloads = snapshots::last_received(db, shop, RECENT_ORDERS)?;
+    let payloads = applied_snapshots::last_received(db, shop, RECENT_ORDERS)?;
     let searched = payloads.len();
 
     let mut keys: BTreeMap<String, Usage> = BTreeMap::new();

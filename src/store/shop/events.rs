@@ -3,9 +3,7 @@
 //! An event is stored before the shop gets its response. The events of one order are processed
 //! strictly in order of arrival; an event that fails holds up only its own order.
 
-use std::time::Duration;
-
-use diesel::dsl::{exists, max, sql};
+use diesel::dsl::sql;
 use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
 use diesel::sql_types::Bool;
@@ -96,11 +94,13 @@ fn new_id() -> String {
 }
 
 /// The predicate of the partial index `inbox_events_pending`. A query must repeat it to use it.
-pub(super) fn is_pending() -> SqlLiteral<Bool> {
+pub(crate) fn is_pending() -> SqlLiteral<Bool> {
     sql("inbox_events.due_at IS NOT NULL")
 }
 
-/// Filters `inbox_events`, `shop_orders` or `issues` by an [`OrderKey`].
+/// Filters `inbox_events`, `shop_orders` or `issues` by an
+/// [`OrderKey`](crate::store::shop::OrderKey).
+#[macro_export]
 macro_rules! of_order {
     ($table:ident, $key:expr) => {
         $table::table
@@ -109,7 +109,6 @@ macro_rules! of_order {
             .filter($table::external_order_id.eq(&$key.external_order_id))
     };
 }
-pub(crate) use of_order;
 
 /// Stores an event.
 pub fn insert(db: &mut Db, event: &Event) -> Result<(), DbError> {
@@ -140,47 +139,6 @@ pub fn count_pending(db: &mut Db, shop: &Shop) -> Result<i64, DbError> {
         .get_result(conn))?)
 }
 
-/// The tenants and channels that have an event due.
-pub(super) fn channels_due(db: &mut Db) -> Result<Vec<(TenantId, String)>, DbError> {
-    let now = db.now()?;
-    Ok(on_db!(db, conn => events::table
-        .filter(is_pending())
-        .filter(events::due_at.le(now))
-        .select((events::tenant_id, events::channel))
-        .distinct()
-        .load(conn))?)
-}
-
-/// The event of a shop to process next.
-///
-/// If the oldest due event is behind a deferred one of the same order, it returns that one. So
-/// news about an order ends its wait, and never overtakes it.
-pub fn next(db: &mut Db, shop: &Shop) -> Result<Option<Event>, DbError> {
-    let now = db.now()?;
-    let due: Option<Event> = on_db!(&mut *db, conn => events::table
-        .filter(events::tenant_id.eq(&shop.tenant_id))
-        .filter(events::channel.eq(&shop.channel))
-        .filter(is_pending())
-        .filter(events::due_at.le(now))
-        .order((events::received_at, events::event_id))
-        .select(Event::as_select())
-        .first(conn)
-        .optional())?;
-    let Some(due) = due else { return Ok(None) };
-    let Some(key) = due.order_key() else {
-        return Ok(Some(due));
-    };
-    match first_pending(db, &key)? {
-        Some(event_id) if event_id != due.event_id => find(db, &key.tenant_id, &event_id),
-        _ => Ok(Some(due)),
-    }
-}
-
-fn find(db: &mut Db, tenant_id: &TenantId, event_id: &str) -> Result<Option<Event>, DbError> {
-    let row = events::table.find((tenant_id, event_id));
-    Ok(on_db!(db, conn => row.select(Event::as_select()).first(conn).optional())?)
-}
-
 /// The id of the oldest pending event of an order. No other event of that order may be processed.
 pub fn first_pending(db: &mut Db, key: &OrderKey) -> Result<Option<String>, DbError> {
     Ok(on_db!(db, conn => of_order!(events, key)
@@ -189,33 +147,6 @@ pub fn first_pending(db: &mut Db, key: &OrderKey) -> Result<Option<String>, DbEr
         .select(events::event_id)
         .first(conn)
         .optional())?)
-}
-
-/// The last event in which the shop described an order, processed or not.
-pub fn latest(db: &mut Db, key: &OrderKey) -> Result<Option<Event>, DbError> {
-    Ok(on_db!(db, conn => of_order!(events, key)
-        .filter(events::source.eq_any([Source::Webhook, Source::Poll, Source::Fetch]))
-        .order((events::received_at.desc(), events::event_id.desc()))
-        .select(Event::as_select())
-        .first(conn)
-        .optional())?)
-}
-
-/// Whether a webhook event about an order has arrived after this moment.
-pub fn has_webhook_after(db: &mut Db, key: &OrderKey, moment: Timestamp) -> Result<bool, DbError> {
-    let later = of_order!(events, key)
-        .filter(events::source.eq(Source::Webhook))
-        .filter(events::received_at.gt(moment));
-    Ok(on_db!(db, conn => diesel::select(exists(later)).get_result(conn))?)
-}
-
-/// When the last stored event of a shop arrived.
-pub fn last_received_at(db: &mut Db, shop: &Shop) -> Result<Option<Timestamp>, DbError> {
-    Ok(on_db!(db, conn => events::table
-        .filter(events::tenant_id.eq(&shop.tenant_id))
-        .filter(events::channel.eq(&shop.channel))
-        .select(max(events::received_at))
-        .first(conn))?)
 }
 
 /// Marks an event as processed, and keeps it until `forget_at`; `None` deletes it.
@@ -238,34 +169,4 @@ pub fn complete(
         None => diesel::delete(row).execute(conn),
     })?;
     Ok(changed == 1)
-}
-
-/// Postpones an event that failed, and the pending events of its order. Returns `false` if the
-/// event was not pending any more.
-pub fn defer(db: &mut Db, event: &Event, delay: Duration) -> Result<bool, DbError> {
-    let due_at = db.now()? + delay;
-    let row = events::table
-        .find((&event.tenant_id, &event.event_id))
-        .filter(events::due_at.is_not_null());
-    if on_db!(&mut *db, conn => diesel::update(row).set(events::due_at.eq(due_at)).execute(conn))?
-        == 0
-    {
-        return Ok(false);
-    }
-    if let Some(key) = event.order_key() {
-        let pending = of_order!(events, key).filter(events::due_at.is_not_null());
-        on_db!(db, conn => diesel::update(pending).set(events::due_at.eq(due_at)).execute(conn))?;
-    }
-    Ok(true)
-}
-
-/// The bodies of up to `limit` pending events of a shop.
-pub fn pending_bodies(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<String>, DbError> {
-    Ok(on_db!(db, conn => events::table
-        .filter(events::tenant_id.eq(&shop.tenant_id))
-        .filter(events::channel.eq(&shop.channel))
-        .filter(is_pending())
-        .select(events::body)
-        .limit(limit)
-        .load(conn))?)
 }

@@ -8,13 +8,12 @@ use diesel::prelude::*;
 use diesel::sql_types::{Bool, Text};
 use model::email;
 
-use super::OrderKey;
-use super::events::{self, of_order};
+use super::{OrderKey, events};
 use crate::db::schema::{inbox_events, issues, shop_orders};
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::store::order;
-use crate::{load_skip_locked, on_db};
+use crate::{load_skip_locked, of_order, on_db};
 
 /// The rows of a tenant in one of the three tables whose `forget_at` has passed.
 macro_rules! expired {

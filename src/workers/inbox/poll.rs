@@ -15,6 +15,7 @@ use connector::shop::{
 };
 
 use super::plan::restore;
+use super::queries::{applied_snapshots, event_queue, shop_poll};
 use super::{Inbox, connector_of};
 use crate::db::{Db, DbError, Timestamp};
 use crate::issues::{self, Issue, IssueCode, of_shop};
@@ -89,12 +90,12 @@ fn record_result(db: &mut Db, shop: &Shop, failure: Option<&ShopError>) -> Resul
     const CODE: IssueCode = IssueCode::ApiKeyNotReceived;
 
     let Some(error) = failure else {
-        shop::set_poll_error(db, shop, None)?;
+        shop_poll::set_poll_error(db, shop, None)?;
         return of_shop::set(db, shop, CODE, None);
     };
 
     let message = format!("The shop cannot be polled for changes: {error}.");
-    shop::set_poll_error(db, shop, Some(&message))?;
+    shop_poll::set_poll_error(db, shop, Some(&message))?;
 
     // Unlike an outage, this never passes by itself: somebody has to decide how the key travels.
     if error.kind == ShopErrorKind::KeyNotReceived {
@@ -115,7 +116,7 @@ impl Inbox {
     async fn claim_and_poll(&self, shop: &Shop) -> Result<(), DbError> {
         let interval = self.poll_interval;
         let claimed = self.write(shop, move |db, shop| {
-            Ok((shop::claim_poll(db, shop, interval)?, db.now()?))
+            Ok((shop_poll::claim_poll(db, shop, interval)?, db.now()?))
         });
         let (Some(mut shop), now) = claimed.await? else {
             return Ok(());
@@ -150,7 +151,7 @@ impl Inbox {
         };
         self.write(&shop, move |db, shop| {
             record_result(db, shop, failure.as_ref())?;
-            delay.map_or(Ok(()), |delay| shop::poll_after(db, shop, delay))
+            delay.map_or(Ok(()), |delay| shop_poll::poll_after(db, shop, delay))
         })
         .await
     }
@@ -202,8 +203,9 @@ impl Inbox {
         order_id: &str,
     ) -> Result<Result<(), ShopError>, DbError> {
         let key = shop.order_key(order_id);
-        let latest =
-            move |db: &mut Db, _: &Shop| Ok(events::latest(db, &key)?.map(|event| event.event_id));
+        let latest = move |db: &mut Db, _: &Shop| {
+            Ok(event_queue::latest(db, &key)?.map(|event| event.event_id))
+        };
         let before = self.read(shop, latest.clone()).await?;
         let payload = match api.order(order_id).await {
             Ok(Some(payload)) => payload,
@@ -313,7 +315,7 @@ impl Poll<'_> {
             self.report_gaps(since, &listed, next > since).await?;
             self.inbox
                 .write(self.shop, move |db, shop| {
-                    shop::save_cursor(db, shop, newest.max(shop.seen_until))
+                    shop_poll::save_cursor(db, shop, newest.max(shop.seen_until))
                 })
                 .await?;
 
@@ -321,7 +323,7 @@ impl Poll<'_> {
                 // An outage looks like a slow shop, and must not slow down all later polls.
                 self.inbox
                     .write(self.shop, |db, shop| {
-                        shop::set_page_size(db, shop, shop::MAX_PAGE)
+                        shop_poll::set_page_size(db, shop, shop::MAX_PAGE)
                     })
                     .await?;
                 return Ok(false);
@@ -343,8 +345,8 @@ impl Poll<'_> {
     async fn resume_at(&self, since: Timestamp, page_size: i32) -> Result<(), DbError> {
         self.inbox
             .write(self.shop, move |db, shop| {
-                shop::save_cursor(db, shop, (since + OVERLAP).max(shop.seen_until))?;
-                shop::set_page_size(db, shop, page_size)
+                shop_poll::save_cursor(db, shop, (since + OVERLAP).max(shop.seen_until))?;
+                shop_poll::set_page_size(db, shop, page_size)
             })
             .await
     }
@@ -389,7 +391,7 @@ impl Poll<'_> {
     ) -> Result<bool, DbError> {
         let key = self.shop.order_key(order_id);
         let known = self.inbox.read(self.shop, move |db, _| {
-            Ok((events::latest(db, &key)?, snapshots::find(db, &key)?))
+            Ok((event_queue::latest(db, &key)?, snapshots::find(db, &key)?))
         });
         let (latest, row) = known.await?;
         let stored_date = row.as_ref().and_then(|row| row.modified_at);
@@ -410,7 +412,7 @@ impl Poll<'_> {
     /// The orders whose state in the shop is not the one that was last applied.
     async fn find_differing_orders(&self) -> Result<BTreeSet<String>, PollError> {
         let candidates = self.inbox.write(self.shop, |db, shop| {
-            let mut order_ids = shop::next_open_orders(db, shop, COMPARED_FOR, OPEN_ORDERS)?;
+            let mut order_ids = shop_poll::next_open_orders(db, shop, COMPARED_FOR, OPEN_ORDERS)?;
             order_ids.extend(issues::orders_with(
                 db,
                 shop,
@@ -441,7 +443,7 @@ impl Poll<'_> {
 
         while offset < MAX_LAST_CHANGED {
             let page = self.inbox.read(self.shop, move |db, shop| {
-                snapshots::last_changed(db, shop, offset, LAST_CHANGED)
+                applied_snapshots::last_changed(db, shop, offset, LAST_CHANGED)
             });
             let order_ids = page.await?;
 
@@ -546,7 +548,9 @@ impl Poll<'_> {
                     .max(WITHOUT_WEBHOOKS);
                 return Ok(self
                     .inbox
-                    .write(self.shop, move |db, shop| shop::poll_after(db, shop, delay))
+                    .write(self.shop, move |db, shop| {
+                        shop_poll::poll_after(db, shop, delay)
+                    })
                     .await?);
             }
             // A key that can read orders may not be allowed to list webhooks.
@@ -576,7 +580,7 @@ impl Poll<'_> {
                 disabled.join(", ")
             );
             shop::set_webhook_error(db, shop, Some(&message), true)?;
-            shop::poll_after(db, shop, WITHOUT_WEBHOOKS)
+            shop_poll::poll_after(db, shop, WITHOUT_WEBHOOKS)
         });
         Ok(recorded.await?)
     }

@@ -12,6 +12,7 @@ use super::plan::{
     CommandRejection, EventFacts, EventKind, InboxAction, InboxCommand, InboxFacts, OurOrder,
     ShopFacts, plan,
 };
+use super::queries::{applied_snapshots, event_queue, past_commands, shop_poll};
 use super::staleness::{self, Applied};
 use super::{Inbox, connector_of};
 use crate::commands::amend_order::AmendOrder;
@@ -37,11 +38,10 @@ use crate::problem::{Code, Problem};
 use crate::store::api_key::{Principal, internal};
 use crate::store::connection::{self, Destination, NO_ERP};
 use crate::store::order::{self, OrderRow};
-use crate::store::refund;
-use crate::store::shipment;
 use crate::store::shop::events::{self, Event, Source};
 use crate::store::shop::snapshots::{self, ShopOrder};
 use crate::store::shop::{self, OrderKey, Shop};
+use crate::store::{refund, shipment};
 
 /// The most events of one shop that are processed in one call.
 const BATCH: usize = 1_000;
@@ -112,7 +112,7 @@ fn next_event(db: &mut Db, shop: &Shop) -> Result<Option<(Principal, Shop, Event
         return Ok(None);
     }
 
-    let Some(event) = events::next(db, &shop)? else {
+    let Some(event) = event_queue::next(db, &shop)? else {
         return Ok(None);
     };
 
@@ -217,7 +217,7 @@ impl EventJob<'_> {
             let bookkeeping = connectors::bookkeeping_of(db, &shop.tenant_id)?;
             let is_notified = is_notified(db, shop)?;
             let stored = snapshots::find(db, &key_copy)?;
-            let latest = events::latest(db, &key_copy)?;
+            let latest = event_queue::latest(db, &key_copy)?;
             Ok((stored, latest, restored_at, erp, bookkeeping, is_notified))
         });
         let (stored, latest, restored_at, erp, bookkeeping, is_notified) =
@@ -316,7 +316,8 @@ impl EventJob<'_> {
         let applied_at = row.received_at;
         let is_fetched = self.event.source == Source::Fetch;
         let loaded = self.inbox.read(self.shop, move |db, _| {
-            let is_unannounced = is_fetched && !events::has_webhook_after(db, &key, applied_at)?;
+            let is_unannounced =
+                is_fetched && !event_queue::has_webhook_after(db, &key, applied_at)?;
             Ok((is_unannounced, issues::of_order(db, &key)?))
         });
         let (is_unannounced, issues) = loaded.await?;
@@ -644,13 +645,13 @@ impl EventJob<'_> {
                         holds_stock,
                         ..row
                     };
-                    snapshots::save(db, &key, &row)?;
+                    applied_snapshots::save(db, &key, &row)?;
 
                     Ok(Some(stored))
                 })?;
 
                 if stored.is_some_and(|stored| should_poll_now(&facts, &stored)) {
-                    shop::poll_after(db, shop, Duration::ZERO)?;
+                    shop_poll::poll_after(db, shop, Duration::ZERO)?;
                 }
                 Ok(())
             })
@@ -684,7 +685,7 @@ impl EventJob<'_> {
 
                 // Only a poll can bring the order that this webhook event should have carried.
                 if error.is_some() && event.source == Source::Webhook {
-                    shop::poll_after(db, shop, Duration::ZERO)?;
+                    shop_poll::poll_after(db, shop, Duration::ZERO)?;
                 }
                 Ok(())
             })
@@ -701,7 +702,7 @@ impl EventJob<'_> {
         self.inbox
             .write(self.shop, move |db, _| {
                 db.transaction(db::LOCK_WAIT, |db| {
-                    if events::defer(db, &event, RETRY_DELAY)? {
+                    if event_queue::defer(db, &event, RETRY_DELAY)? {
                         issues::raise(db, &event, &issue)
                     } else {
                         Ok(())
@@ -878,8 +879,8 @@ fn load_our_order(
         has_refunds_without_split,
         created_at: row.created_at,
         shipped_at,
-        corrected_at: shop::corrected_at(db, key, &row, &edits)?,
-        has_corrected_address: shop::has_executed(db, key, &row, correction)?,
+        corrected_at: past_commands::corrected_at(db, key, &row, &edits)?,
+        has_corrected_address: past_commands::has_executed(db, key, &row, correction)?,
         order_id: row.order_id,
         ledger,
     })

@@ -6,9 +6,10 @@
 
 use connector::shop::ShopResult;
 
+use super::queries::{applied_snapshots, event_queue};
 use super::{Inbox, connector_of};
 use crate::db::{Db, DbError, Timestamp};
-use crate::store::shop::{Shop, events, snapshots};
+use crate::store::shop::{Shop, snapshots};
 
 /// How many of the orders that the shop has changed last are compared. They fit one request.
 const COMPARED_ORDERS: i64 = 100;
@@ -79,13 +80,13 @@ impl Inbox {
 fn last_changed_orders(db: &mut Db, shop: &Shop) -> Result<Vec<KnownOrder>, DbError> {
     let mut known = Vec::new();
 
-    for order_id in snapshots::last_changed(db, shop, 0, COMPARED_ORDERS)? {
+    for order_id in applied_snapshots::last_changed(db, shop, 0, COMPARED_ORDERS)? {
         let key = shop.order_key(&order_id);
         let Some(row) = snapshots::find(db, &key)? else {
             continue;
         };
 
-        if !events::has_webhook_after(db, &key, row.received_at)? {
+        if !event_queue::has_webhook_after(db, &key, row.received_at)? {
             known.push(KnownOrder {
                 order_id,
                 modified_at: row.modified_at,

@@ -13,7 +13,8 @@ use crate::db::{Db, DbError};
 use crate::issues::{self, Issue, IssueCode, IssueState};
 use crate::order::ledger;
 use crate::store::order;
-use crate::store::shop::{self, OrderKey, Shop, events, snapshots};
+use crate::store::shop::{self, OrderKey, Shop, snapshots};
+use crate::workers::inbox::queries::{applied_snapshots, event_queue};
 
 /// The most orders of each kind that a round reads. With more, it only lowers quantities.
 const MAX_ORDERS: u16 = 500;
@@ -40,7 +41,7 @@ pub(super) fn read(
     fetched: Option<&Fetched>,
 ) -> Result<Unexported, DbError> {
     let holding_orders = orders_holding_stock(db, shop)?;
-    let queued_payloads = events::pending_bodies(db, shop, MAX_ORDERS.into())?;
+    let queued_payloads = event_queue::pending_bodies(db, shop, MAX_ORDERS.into())?;
     let codes = IssueCode::matching(IssueCode::leaves_stock_in_doubt);
     let with_issues = issues::orders_with(db, shop, &codes, MAX_ORDERS.into())?;
 
@@ -92,7 +93,7 @@ fn orders_holding_stock(db: &mut Db, shop: &Shop) -> Result<Vec<Vec<Ordered>>, D
             continue;
         };
 
-        for payload in snapshots::holding_stock(db, &holder, MAX_ORDERS.into())? {
+        for payload in applied_snapshots::holding_stock(db, &holder, MAX_ORDERS.into())? {
             orders.push(connector.ordered(&payload, &holder.channel, &holder.settings));
         }
     }

@@ -1,0 +1,121 @@
+//! The schedule and the cursors of a shop's poll. They are stored in the shop's row, so only one
+//! process polls at a time, and any process can continue.
+
+use std::time::Duration;
+
+use diesel::prelude::*;
+
+use crate::db::schema::{orders, shops};
+use crate::db::{Db, DbError, Timestamp};
+use crate::on_db;
+use crate::store::order::{Fulfilment, Status};
+use crate::store::shop::Shop;
+
+/// The shops whose next poll is due.
+pub fn with_poll_due(db: &mut Db) -> Result<Vec<Shop>, DbError> {
+    let now = db.now()?;
+    Ok(on_db!(db, conn => shops::table
+        .filter(shops::url.is_not_null())
+        .filter(shops::paused_at.is_null())
+        .filter(shops::next_poll_at.le(now))
+        .select(Shop::as_select())
+        .load(conn))?)
+}
+
+/// Claims a due poll by scheduling the next one. Returns the current row, or `None` if another
+/// process was first.
+pub fn claim_poll(db: &mut Db, shop: &Shop, interval: Duration) -> Result<Option<Shop>, DbError> {
+    let now = db.now()?;
+    let due = shops::table
+        .find((&shop.tenant_id, &shop.channel))
+        .filter(shops::next_poll_at.le(now));
+    Ok(on_db!(db, conn => diesel::update(due)
+        .set(shops::next_poll_at.eq(now + interval))
+        .returning(Shop::as_select())
+        .get_result(conn)
+        .optional())?)
+}
+
+/// Schedules a poll after `delay`, unless one is due earlier.
+pub fn poll_after(db: &mut Db, shop: &Shop, delay: Duration) -> Result<(), DbError> {
+    let at = db.now()? + delay;
+    let later = shops::table
+        .find((&shop.tenant_id, &shop.channel))
+        .filter(shops::next_poll_at.gt(at));
+    on_db!(db, conn => diesel::update(later).set(shops::next_poll_at.eq(at)).execute(conn))?;
+    Ok(())
+}
+
+/// Saves the poll's cursor, unless `shop set` has rewound it or changed the settings since `shop`
+/// was read.
+pub fn save_cursor(db: &mut Db, shop: &Shop, until: Timestamp) -> Result<(), DbError> {
+    on_db!(db, conn => diesel::update(shops::table
+        .find((&shop.tenant_id, &shop.channel))
+        .filter(shops::seen_until.ge(shop.seen_until))
+        .filter(shops::seen_until.ne(until))
+        .filter(shops::settings.eq(&shop.settings)))
+        .set(shops::seen_until.eq(until))
+        .execute(conn))?;
+    Ok(())
+}
+
+/// Sets the page size of future polls.
+pub fn set_page_size(db: &mut Db, shop: &Shop, page_size: i32) -> Result<(), DbError> {
+    if page_size != shop.page_size {
+        let row = shops::table.find((&shop.tenant_id, &shop.channel));
+        on_db!(db, conn => diesel::update(row).set(shops::page_size.eq(page_size)).execute(conn))?;
+    }
+    Ok(())
+}
+
+/// Sets or clears the poll error.
+pub fn set_poll_error(db: &mut Db, shop: &Shop, error: Option<&str>) -> Result<(), DbError> {
+    let error = error.map(connector::outcome::storable);
+    if shop.poll_error == error {
+        return Ok(());
+    }
+    let since = if error.is_some() {
+        Some(shop.poll_error_since.unwrap_or(db.now()?))
+    } else {
+        None
+    };
+    on_db!(db, conn => diesel::update(shops::table.find((&shop.tenant_id, &shop.channel)))
+        .set((shops::poll_error.eq(error), shops::poll_error_since.eq(since)))
+        .execute(conn))?;
+    Ok(())
+}
+
+/// The shop's ids of the next `limit` orders that are not shipped yet and younger than `max_age`.
+/// Successive calls rotate through all of them.
+pub fn next_open_orders(
+    db: &mut Db,
+    shop: &Shop,
+    max_age: Duration,
+    limit: u8,
+) -> Result<Vec<String>, DbError> {
+    let oldest = db.now()? - max_age;
+    let found: Vec<(Timestamp, String)> = on_db!(&mut *db, conn => orders::table
+        .filter(orders::tenant_id.eq(&shop.tenant_id))
+        .filter(orders::channel.eq(&shop.channel))
+        .filter(orders::created_at.gt(shop.compared_until.map_or(oldest, |until| until.max(oldest))))
+        .filter(orders::status.eq_any([Status::Accepted, Status::Confirmed]))
+        .filter(orders::fulfilment.ne(Fulfilment::Shipped.as_str()))
+        .filter(orders::external_order_id.is_not_null())
+        .order(orders::created_at)
+        .limit(limit.into())
+        .select((orders::created_at, orders::external_order_id.assume_not_null()))
+        .load(conn))?;
+
+    // After the last page, the next call begins with the oldest order again.
+    let is_full_page = found.len() == usize::from(limit);
+    let until = if is_full_page {
+        found.last().map(|(created_at, _)| *created_at)
+    } else {
+        None
+    };
+    if until != shop.compared_until {
+        let row = shops::table.find((&shop.tenant_id, &shop.channel));
+        on_db!(db, conn => diesel::update(row).set(shops::compared_until.eq(until)).execute(conn))?;
+    }
+    Ok(found.into_iter().map(|(_, id)| id).collect())
+}
