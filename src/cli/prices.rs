@@ -10,8 +10,8 @@ use order_service::id::TenantId;
 use order_service::store::audit_log::security::Action;
 use order_service::store::connection::{self, Destination};
 use order_service::store::shop::{Shop, stock_syncs};
-use order_service::workers::stock_sync;
 use order_service::workers::stock_sync::prices::plan::PricePlan;
+use order_service::workers::stock_sync::{self, syncs};
 
 use super::stock::{print_status, shop_with_api, show_erp_progress, show_shop_progress, syncer};
 use super::{CliError, audit, hint, open_existing, printable};
@@ -60,7 +60,7 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
         }
         Command::Enable(Settings { name, limit }) => {
             find_shop(&mut db, &name)?;
-            stock_syncs::enable_prices(&mut db, &name.tenant, &name.channel, limit)?;
+            syncs::enable_prices(&mut db, &name.tenant, &name.channel, limit)?;
             record(&mut db, &name, &format!("enabled, limit {limit} %"))?;
             hint(
                 "Enabled. The running service does the rounds; 'prices status' shows the result. \

@@ -13,7 +13,7 @@ use order_service::store::audit_log::security::Action;
 use order_service::store::shop::stock_syncs::{self, StockSync};
 use order_service::store::shop::{self, Shop};
 use order_service::workers::stock_sync::plan::{StockChange, StockPlan};
-use order_service::workers::stock_sync::{self, StockSyncer};
+use order_service::workers::stock_sync::{self, StockSyncer, syncs};
 
 use super::{CliError, audit, hint, open_existing, printable};
 
@@ -63,7 +63,7 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
         }
         Command::Enable(Settings { name, buffer }) => {
             find_shop(&mut db, &name)?;
-            stock_syncs::enable(&mut db, &name.tenant, name.channel(), buffer)?;
+            syncs::enable(&mut db, &name.tenant, name.channel(), buffer)?;
             record_in_audit_log(&mut db, &name, &format!("enabled with buffer {buffer}"))?;
             hint("Enabled. The running service does the rounds; 'stock status' shows the result.");
         }

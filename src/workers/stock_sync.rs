@@ -28,15 +28,17 @@ use crate::db::{Db, DbError, Pools};
 use crate::id::TenantId;
 use crate::issues::{Issue, IssueCode, of_shop};
 use crate::store::connection::{self, Destination};
-use crate::store::shop::stock_syncs::{self, Ending, Lease, StockSync};
+use crate::store::shop::stock_syncs::StockSync;
 use crate::store::shop::{self, Shop};
 use crate::store::stock::figures;
 use crate::workers;
 use crate::workers::inbox::{Inbox, ShopApis};
+use crate::workers::stock_sync::syncs::{Ending, Lease};
 
 mod codes;
 pub mod plan;
 pub mod prices;
+pub mod syncs;
 mod unexported;
 mod unimported;
 mod unverified;
@@ -131,14 +133,14 @@ impl StockSyncer {
 
     /// Runs until the future is dropped, which is safe at any point. A slow shop holds up no other.
     pub async fn run(self) {
-        let due = async || self.pools.reads.run(stock_syncs::due).await;
+        let due = async || self.pools.reads.run(syncs::due).await;
         let round = async |sync: StockSync| self.round(sync).await;
         workers::keyed("stock sync", TICK, due, StockSync::name, round).await;
     }
 
     /// Runs each round that is due, once.
     pub async fn run_once(&self) -> Result<(), DbError> {
-        for sync in self.pools.reads.run(stock_syncs::due).await? {
+        for sync in self.pools.reads.run(syncs::due).await? {
             Box::pin(self.round(sync)).await?;
         }
         Ok(())
@@ -174,7 +176,7 @@ impl StockSyncer {
         let claimed = self
             .pools
             .writes
-            .run(move |db| stock_syncs::claim(db, &sync, hold))
+            .run(move |db| syncs::claim(db, &sync, hold))
             .await?;
         let Some(lease) = claimed else { return Ok(()) };
         let invalid = |error: serde_json::Error| {
@@ -220,7 +222,7 @@ impl StockSyncer {
         };
         self.pools
             .writes
-            .run(move |db| stock_syncs::release(db, &lease, &ending))
+            .run(move |db| syncs::release(db, &lease, &ending))
             .await
     }
 
@@ -242,7 +244,7 @@ impl StockSyncer {
         let is_held = self
             .pools
             .writes
-            .run(move |db| stock_syncs::renew(db, &lease, hold))
+            .run(move |db| syncs::renew(db, &lease, hold))
             .await?;
         Ok(is_held.then_some(deadline))
     }
@@ -464,7 +466,7 @@ impl StockSyncer {
 
 /// Disables the sync of stock levels and ends its issues. Returns `false` if it was not enabled.
 pub fn disable(db: &mut Db, tenant_id: &TenantId, channel: &str) -> Result<bool, DbError> {
-    let was_enabled = stock_syncs::disable(db, tenant_id, channel)?;
+    let was_enabled = syncs::disable(db, tenant_id, channel)?;
     if let Some(shop) = shop::find(db, tenant_id, channel)? {
         of_shop::set(db, &shop, IssueCode::StockUnknown, None)?;
         of_shop::set(db, &shop, IssueCode::StockRejected, None)?;
@@ -474,7 +476,7 @@ pub fn disable(db: &mut Db, tenant_id: &TenantId, channel: &str) -> Result<bool,
 
 /// Like [`disable`], for prices.
 pub fn disable_prices(db: &mut Db, tenant_id: &TenantId, channel: &str) -> Result<bool, DbError> {
-    let was_enabled = stock_syncs::disable_prices(db, tenant_id, channel)?;
+    let was_enabled = syncs::disable_prices(db, tenant_id, channel)?;
     if let Some(shop) = shop::find(db, tenant_id, channel)? {
         of_shop::set(db, &shop, IssueCode::PricesWaiting, None)?;
         of_shop::set(db, &shop, IssueCode::PricesSkipped, None)?;

@@ -12,13 +12,13 @@ use connector::stock::{Catalogue, Progress};
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
+use super::syncs::Lease;
 use super::write::{BATCH, MAX_FAILURES, Written, may_have_run, shuffle_by_parent};
 use super::{StockSyncer, SyncError, codes, read_mappings};
 use crate::db::{Db, DbError};
 use crate::issues::{Issue, IssueCode, of_shop};
 use crate::store::connection::{self, Destination};
 use crate::store::shop::Shop;
-use crate::store::shop::stock_syncs::Lease;
 
 pub mod plan;
 

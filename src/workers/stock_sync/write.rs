@@ -9,9 +9,9 @@ use connector::stock::{Adjusted, Product, ProductId, ShopStock};
 use rust_decimal::Decimal;
 
 use super::plan::{StockChange, delta};
+use super::syncs::Lease;
 use super::unverified::Unverified;
 use super::{StockSyncer, SyncError};
-use crate::store::shop::stock_syncs::Lease;
 
 /// The products in one request. A shop takes twice as many, but a slow one would time out.
 pub(super) const BATCH: usize = 50;

@@ -1,17 +1,17 @@
 //! The stock model in the API: an ERP's figure, what is pending, and the list of changes.
 
 use order_service::db::{self, Db};
-use order_service::store::shop::stock_syncs;
+use order_service::workers::stock_sync::syncs;
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use super::Fixture;
-use super::fakes::Store;
 use support::erp::FakeErp;
 use support::http::{Caller, Response, send};
 use support::relay::{self, ManualRelay};
 use support::settings::config;
 use support::world::{TENANT, World, on_either_database};
+
+use super::Fixture;
+use super::fakes::Store;
 
 const LONG_AGO: &str = "2020-01-01T00:00:00Z";
 /// A time in the future means now.
@@ -145,7 +145,7 @@ on_either_database! {
     async fn a_sync_without_a_shop_only_reads_the_erp(world: World) {
         let fixture = Fixture::new(&world, 0, 7);
         fixture.cli(&["disable"]);
-        stock_syncs::enable(&mut open(&world), TENANT, "", 0).expect("the tenant exists");
+        syncs::enable(&mut open(&world), TENANT, "", 0).expect("the tenant exists");
         fixture.round().await;
         assert_eq!(level(&erp_client(&world)).await, ["7", "0", "0", "7"]);
         assert_eq!(fixture.quantity(1), 0);
