@@ -11,7 +11,7 @@ use model::comparison::{Comparison, Difference, DifferenceKind};
 use model::ledger::{Books, Document, DocumentKind, Fulfilment, Ledger, Stop};
 use rust_decimal::Decimal;
 
-use super::differences::format_money;
+use super::money_issues::format_money;
 use crate::issues::{Choice, OrderForm};
 
 /// What an operator should do to end a difference. Each variant's comment says when it applies.

@@ -18,9 +18,9 @@ use model::sale::{DocumentOrigin, ErpId, MoneyOrigin, Sale, payout_name};
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
-use super::differences::format_money;
 use super::lifecycle::Sender;
-use super::{decision, digest_input, money_issues, tax_issues};
+use super::money_issues::{self, format_money};
+use super::{decision, digest_input, tax_issues};
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;

@@ -10,6 +10,8 @@ use model::tolerance;
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
+use crate::order::money_issues::format_money;
+
 pub use super::advice::{Advice, advice};
 use super::bookkeeping::BookkeepingProgress;
 use super::{decision, digest_input, money_issues, tax_issues};
@@ -484,19 +486,6 @@ fn state_unassigned_money(comparison: &Comparison, ledger: &Ledger) -> Vec<Strin
     }
 
     sentences
-}
-
-/// An amount with the order's currency, and that currency's number of decimals: `12.50 EUR`.
-pub(crate) fn format_money(amount: Decimal, ledger: &Ledger) -> String {
-    let order = ledger.order();
-    let digits = order.minor_digits();
-
-    format!(
-        "{:.*} {}",
-        digits as usize,
-        amount.round_dp(digits),
-        order.currency
-    )
 }
 
 /// A sentence with the shop's and the ERP's figure. `None` for a difference in status, which has no

@@ -13,7 +13,6 @@ use model::sale::payout_name;
 use rust_decimal::Decimal;
 
 use super::decision::issue_about_amount;
-use super::differences::format_money;
 use crate::issues::{Choice, Issue, IssueCode, IssueList, PAYS_AFTER_ALL, TAKEN_BACK};
 
 /// Raises the issue of a paid order that goes on hold after it has shipped, and ends that issue
@@ -349,6 +348,19 @@ fn incoming_left_to_staff(ledger: &Ledger, comparison: &Comparison) -> Decimal {
         .sum();
 
     ledger.paid() + ledger.paid_ahead() - booked_by_service
+}
+
+/// An amount with the order's currency, and that currency's number of decimals: `12.50 EUR`.
+pub(crate) fn format_money(amount: Decimal, ledger: &Ledger) -> String {
+    let order = ledger.order();
+    let digits = order.minor_digits();
+
+    format!(
+        "{:.*} {}",
+        digits as usize,
+        amount.round_dp(digits),
+        order.currency
+    )
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use model::tax::TaxByRate;
 use rust_decimal::Decimal;
 
 use super::advice::AdviceText;
-use super::differences::format_money;
+use super::money_issues::format_money;
 use crate::issues::{Choice, Issue, IssueCode};
 
 /// A sentence with the figures of a difference in tax.

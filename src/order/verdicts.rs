@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use diesel::prelude::*;
 
-use crate::db::schema::{order_checks, orders};
+use crate::db::schema::{connections, order_checks, orders};
 use crate::db::{Cursor, Db, DbError, Timestamp, Unprepared};
 use crate::id::{OrderId, TenantId};
-use crate::store::connection::{self, Destination};
+use crate::store::connection::{self, Connection, Destination};
 use crate::store::order::Status;
 use crate::store::order_check::{self, Check, RECENT, Verdict};
 use crate::{after_cursor, connectors, on_db};
@@ -45,7 +45,7 @@ pub fn checking(db: &mut Db, tenant_id: &TenantId) -> Result<Checking, DbError> 
         let polled_until = erp.polled_until.unwrap_or(erp.updated_at);
         polled_until + MAX_LAG < db.now()?
     } else {
-        connection::rounds::have_stopped(db, &erp, MAX_LAG)?
+        have_rounds_stopped(db, &erp, MAX_LAG)?
     };
     let is_failing = erp.poll_error.is_some();
     let is_paused = erp.paused_at.is_some();
@@ -234,4 +234,26 @@ pub fn is_in_first_pass(db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbErr
 
     // An interrupted pass does not count, because it may never end.
     Ok(checking(db, tenant_id)? == Checking::Running)
+}
+
+/// Whether a check has been due for longer than `lag`, and no round has begun in that time.
+pub fn have_rounds_stopped(db: &mut Db, erp: &Connection, lag: Duration) -> Result<bool, DbError> {
+    let long_ago = db.now()? - lag;
+    let last_round: Option<Option<Timestamp>> = on_db!(&mut *db, conn => connections::table
+        .find((&erp.tenant_id, Destination::Erp))
+        .select(connections::next_poll_at)
+        .first(conn)
+        .optional())?;
+    if last_round.flatten().unwrap_or(erp.updated_at) > long_ago {
+        return Ok(false);
+    }
+
+    let overdue: Option<Option<Timestamp>> = on_db!(db, conn => order_checks::table
+        .filter(order_checks::tenant_id.eq(&erp.tenant_id))
+        .filter(order_checks::due_at.le(long_ago))
+        .order(order_checks::due_at)
+        .select(order_checks::due_at)
+        .first(conn)
+        .optional())?;
+    Ok(overdue.is_some())
 }

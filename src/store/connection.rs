@@ -8,7 +8,7 @@ use connector::erp::mapping::{Mappings, Source};
 use diesel::prelude::*;
 
 use crate::db::schema::connections;
-use crate::db::{self, Clock, Db, DbError};
+use crate::db::{self, Clock, Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::store::connection::outcome::Outcome;
 use crate::store::order_check;
@@ -384,4 +384,21 @@ pub fn log_breaker(before: &Connection, after: &Connection) {
         ),
         _ => {}
     }
+}
+
+/// How far the cursor of the ERP's poll is rewound when changes may have been missed: after a restore, or after the
+/// clock was ahead.
+const REWIND: Duration = Duration::from_hours(14 * 24);
+
+/// Moves the cursor of the ERP's poll back by 14 days. After a restore, polls skip the sales of lost
+/// orders until the shop resends them, so that period has to be read again.
+pub fn rewind_poll(db: &mut Db, erp: &Connection, now: Timestamp) -> Result<(), DbError> {
+    let Some(until) = erp.polled_until else {
+        return Ok(());
+    };
+    // The value must change, or a running poll would overwrite it.
+    let back = (now - REWIND).min(until - Duration::from_secs(1));
+    let row = connections::table.find((&erp.tenant_id, Destination::Erp));
+    on_db!(db, conn => diesel::update(row).set(connections::polled_until.eq(back)).execute(conn))?;
+    Ok(())
 }

@@ -59,7 +59,7 @@ struct Row {
     checked_at: Option<Timestamp>,
     due_at: Option<Timestamp>,
     invoicing_waits_for: Option<String>,
-    /// Only [`queue::postpone`] sets this, and any result clears it.
+    /// Only a postponed check sets this, and any result clears it.
     failing_since: Option<Timestamp>,
 }
 

@@ -33,13 +33,15 @@ use crate::id::TenantId;
 use crate::store::api_key::internal;
 use crate::store::connection::{self, Connection, poll};
 use crate::store::order;
-use crate::store::order_check::{self, RECENT, queue};
+use crate::store::order_check::{self, RECENT};
 use crate::workers;
+use crate::workers::erp_sync::queries::due_checks;
 
 pub mod check;
 mod listing;
 mod perform;
 pub mod plan;
+pub mod queries;
 mod reading_list;
 mod rounds;
 mod schedule;
@@ -405,7 +407,7 @@ impl Poll<'_> {
         let checks = self
             .pools
             .writes
-            .run(move |db| queue::due(db, &tenant_id, MAX_CHECKS))
+            .run(move |db| due_checks::due(db, &tenant_id, MAX_CHECKS))
             .await?;
 
         let sales: Vec<DueSale> = checks

@@ -12,13 +12,10 @@ use crate::db::schema::connections::{
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::on_db;
+use crate::store::connection::REWIND;
 
 /// How often an ERP is polled.
 const INTERVAL: Duration = Duration::from_secs(30);
-
-/// How far the cursor is rewound when changes may have been missed: after a restore, or after the
-/// clock was ahead.
-const REWIND: Duration = Duration::from_hours(14 * 24);
 
 /// A poll that is scheduled more than two intervals ahead is due, too: the clock has jumped back
 /// since it was scheduled.
@@ -60,7 +57,7 @@ pub fn begin(db: &mut Db, erp: &Connection) -> Result<Option<(Timestamp, Timesta
 }
 
 /// Advances the cursor from `since` to `until`, and stores or clears the poll's error. Does nothing
-/// if the cursor was [rewound](rewind) meanwhile.
+/// if the cursor was rewound meanwhile.
 pub fn end(
     db: &mut Db,
     erp: &Connection,
@@ -72,19 +69,6 @@ pub fn end(
         .filter(polled_until.eq(since))
         .set((polled_until.eq(until), poll_error.eq(error.map(super::outcome::storable))))
         .execute(conn))?;
-    Ok(())
-}
-
-/// Moves the cursor back by 14 days. After a restore, polls skip the sales of lost orders until the
-/// shop resends them, so that period has to be read again.
-pub fn rewind(db: &mut Db, erp: &Connection, now: Timestamp) -> Result<(), DbError> {
-    let Some(until) = erp.polled_until else {
-        return Ok(());
-    };
-    // The value must change, or a running poll would overwrite it.
-    let back = (now - REWIND).min(until - Duration::from_secs(1));
-    let row = table.find((&erp.tenant_id, Destination::Erp));
-    on_db!(db, conn => diesel::update(row).set(polled_until.eq(back)).execute(conn))?;
     Ok(())
 }
 

@@ -12,7 +12,6 @@ use super::{Connection, Destination};
 use crate::db::schema::connections::{
     destination, kind, next_poll_at, paused_at, poll_error, table,
 };
-use crate::db::schema::order_checks;
 use crate::db::{Db, DbError, Timestamp};
 use crate::on_db;
 
@@ -80,26 +79,4 @@ pub fn end(
         .set((next_poll_at.eq(next_round), poll_error.eq(error.map(super::outcome::storable))))
         .execute(conn))?;
     Ok(())
-}
-
-/// Whether a check has been due for longer than `lag`, and no round has begun in that time.
-pub fn have_stopped(db: &mut Db, erp: &Connection, lag: Duration) -> Result<bool, DbError> {
-    let long_ago = db.now()? - lag;
-    let last_round: Option<Option<Timestamp>> = on_db!(&mut *db, conn => table
-        .find((&erp.tenant_id, Destination::Erp))
-        .select(next_poll_at)
-        .first(conn)
-        .optional())?;
-    if last_round.flatten().unwrap_or(erp.updated_at) > long_ago {
-        return Ok(false);
-    }
-
-    let overdue: Option<Option<Timestamp>> = on_db!(db, conn => order_checks::table
-        .filter(order_checks::tenant_id.eq(&erp.tenant_id))
-        .filter(order_checks::due_at.le(long_ago))
-        .order(order_checks::due_at)
-        .select(order_checks::due_at)
-        .first(conn)
-        .optional())?;
-    Ok(overdue.is_some())
 }

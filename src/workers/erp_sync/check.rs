@@ -14,6 +14,7 @@ use model::payment::Payment;
 use model::sale::Sale;
 
 use super::plan::{self, SaleFacts};
+use super::queries::due_checks::{self, DueCheck};
 use super::schedule::{self, DAILY, SOON, Watch};
 use crate::connectors;
 use crate::db::{self, Db, DbError, Timestamp};
@@ -25,7 +26,6 @@ use crate::order::lifecycle::{self, ErpBacklog, Sender};
 use crate::order::{differences, ledger};
 use crate::store::connection::{self, Connection, Destination};
 use crate::store::order::{self, OrderRow};
-use crate::store::order_check::queue::{self, DueCheck};
 use crate::store::order_check::{self, Check, RECENT, STAFF, Verdict};
 use crate::store::payment;
 use crate::store::shipment::{self, ShipmentRow};
@@ -241,7 +241,7 @@ impl Ours {
                 check.due_at = Some(now);
             } else {
                 check.due_at = self.next_check(erp, &check, now);
-                queue::end_request(db, tenant_id, &order.order_id, self.read_at)?;
+                due_checks::end_request(db, tenant_id, &order.order_id, self.read_at)?;
             }
 
             let BookkeepingProgress::Done(left_for_staff) = progress else {
@@ -433,7 +433,7 @@ pub(super) fn store_unchecked(
             return Ok(());
         };
         let now = db.now()?;
-        let waiting = queue::waiting(db, tenant_id, order_id)?;
+        let waiting = due_checks::waiting(db, tenant_id, order_id)?;
 
         let (wait, failing_since) = if *why == Unchecked::NotReported {
             let unchanged_for = time_since(order.updated_at, now);
@@ -452,8 +452,8 @@ pub(super) fn store_unchecked(
             wait.map(|wait| now + wait)
         };
 
-        queue::postpone(db, tenant_id, order_id, due_at, failing_since)?;
-        queue::end_request(db, tenant_id, order_id, read_at)?;
+        due_checks::postpone(db, tenant_id, order_id, due_at, failing_since)?;
+        due_checks::end_request(db, tenant_id, order_id, read_at)?;
 
         let invalid_report = match why {
             Unchecked::Failed => return Ok(()),

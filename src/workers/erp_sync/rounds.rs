@@ -21,12 +21,12 @@ use tokio::time::{Instant, sleep_until};
 
 use super::check::{self, Unchecked};
 use super::perform::{Performer, SaleRead};
+use super::queries::due_checks::{self, DueCheck};
 use super::reading_list::Reason;
 use crate::db::{DbError, Timestamp};
 use crate::order::lifecycle;
 use crate::outbox::Queue;
 use crate::store::connection::Destination;
-use crate::store::order_check::queue::{self, DueCheck};
 use crate::workers::relay;
 
 /// How many checks are taken from the queue at a time. A new request waits for one batch at most.
@@ -139,7 +139,9 @@ impl Round<'_> {
         let tenant_id = self.performer.erp.tenant_id.clone();
 
         let reads = &self.performer.pools.reads;
-        reads.run(move |db| queue::due(db, &tenant_id, BATCH)).await
+        reads
+            .run(move |db| due_checks::due(db, &tenant_id, BATCH))
+            .await
     }
 
     async fn do_messages_wait(&self) -> Result<bool, DbError> {

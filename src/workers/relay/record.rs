@@ -91,7 +91,7 @@ pub(super) fn commit_attempts(
             return Ok(Committed { lost, leased: None });
         };
         if found_lost_order(&before, &recorded, policy, now) {
-            connection::poll::rewind(db, &before, now)?;
+            connection::rewind_poll(db, &before, now)?;
         }
         let after = circuit_breaker::update(db, &before, &recorded, policy, now)?;
         let leased = match mode {

@@ -19,10 +19,10 @@ use order_service::issues;
 use order_service::order::differences::{Advice, advice};
 use order_service::outbox::State;
 use order_service::store::connection::{self, Destination};
-use order_service::store::order_check;
 use order_service::store::shop::OrderKey;
 use order_service::workers::erp_sync::check::Ours;
 use order_service::workers::erp_sync::plan;
+use order_service::workers::erp_sync::queries::due_checks;
 use order_service::workers::reconcile::{Event, Reconciler};
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
@@ -344,7 +344,7 @@ on_both_databases! {
 
         let (db, _) = &mut first.load(None);
         let due = |db: &mut Db| {
-            order_check::queue::due(db, TENANT, 10).expect("the database works").len()
+            due_checks::due(db, TENANT, 10).expect("the database works").len()
         };
         assert_eq!(due(db), 0);
         let erp = connection::find(db, TENANT, Destination::Erp).expect("the database works");
