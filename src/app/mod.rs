@@ -35,6 +35,7 @@ use crate::{desk, outbox};
 mod background;
 pub mod connectors;
 mod database;
+pub mod erasure;
 mod standalone_relay;
 
 use background::Task;

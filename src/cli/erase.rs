@@ -3,9 +3,10 @@
 use std::io::{Write, stdout};
 
 use clap::Args;
+use order_service::app::erasure;
 use order_service::config::Config;
 use order_service::id::{OrderId, TenantId};
-use order_service::order::erase::{self, EraseTarget};
+use order_service::order::erase::EraseTarget;
 
 use super::{CliError, open_existing};
 
@@ -38,7 +39,7 @@ pub(crate) fn run(config: &Config, args: &Erase) -> Result<(), CliError> {
         (Some(order_id), _) => EraseTarget::Order(order_id),
         (None, customer) => EraseTarget::Customer(customer.as_deref().unwrap_or_default()),
     };
-    let orders = erase::erase(
+    let orders = erasure::erase(
         &mut open_existing(config)?,
         &args.tenant,
         target,

@@ -9,14 +9,14 @@ use model::email;
 use model::order::{Address, Discount, Order, OrderLine, OrderPayment};
 
 use crate::db::schema::{attempts, audit_log, operations, order_names, orders, outbox};
-use crate::db::{self, Db, DbError, LOCK_WAIT};
+use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::outbox::{Kind, State};
 use crate::store::audit_log::{Entry, record};
 use crate::store::order::{self, OrderRow};
 use crate::store::refund::{self, Refund};
 use crate::store::shipment::{self, Shipment};
-use crate::store::shop::{OrderKey, events, retention as inbox};
+use crate::store::shop::{OrderKey, events};
 use crate::{issues, on_db, outbox as messages};
 
 /// Which orders to erase.
@@ -51,72 +51,58 @@ pub enum EraseError {
 const ERASE: &str = "erase";
 
 /// Why an order that the inbox or an operator still has to deal with cannot be erased.
-const UNPROCESSED_EVENT: &str = "a webhook event or an issue about it is not dealt with yet";
+pub const UNPROCESSED_EVENT: &str = "a webhook event or an issue about it is not dealt with yet";
 
-/// Erases the personal data of the selected orders in one transaction, and writes the reason to the
-/// audit log. Returns the number of orders. Erasing an order again does no harm.
+/// Erases the personal data of the selected orders, inside the caller's transaction, and writes the
+/// reason to the audit log. Returns the orders, which are locked. Erasing an order again does no harm.
+///
+/// The caller erases what the features have stored about those orders, in the same transaction.
 ///
 /// # Errors
-/// An [`EraseError`]; nothing has changed. One order that is still in progress keeps all of them
-/// from being erased.
-pub fn erase(
+/// An [`EraseError`]. One order that is still in progress keeps all of them from being erased.
+pub fn erase_orders(
     db: &mut Db,
     tenant_id: &TenantId,
     target: EraseTarget<'_>,
     reason: &str,
-) -> Result<usize, EraseError> {
-    // The outer result is the database's, and the inner one is the answer to the caller.
-    db.transaction(LOCK_WAIT, |db| {
-        // The inbox may hold an order of this customer that has not been imported yet.
-        if let EraseTarget::Customer(customer) = target
-            && is_email_address(customer)
-            && let Some(order_id) = inbox::find_in_progress(db, tenant_id, customer)?
-        {
-            return Ok(Err(EraseError::Open {
-                order_id,
-                why: UNPROCESSED_EVENT.to_owned(),
-            }));
-        }
+) -> Result<Vec<OrderRow>, EraseError> {
+    let found = match target {
+        EraseTarget::Order(order_id) => vec![order_id.clone()],
+        EraseTarget::Customer(customer) => orders_of_customer(db, tenant_id, customer)?,
+    };
 
-        let found = match target {
-            EraseTarget::Order(order_id) => vec![order_id.clone()],
-            EraseTarget::Customer(customer) => orders_of_customer(db, tenant_id, customer)?,
-        };
+    // Every command locks an order before it queues a message for it. So with these locks, no new
+    // work can begin between the check and the erasure.
+    let order_ids: Vec<&OrderId> = found.iter().collect();
+    let orders = order::lock_all(db, tenant_id, &order_ids)?;
+    if orders.is_empty() {
+        return Err(EraseError::Unknown);
+    }
 
-        // Every command locks an order before it queues a message for it. So with these locks, no
-        // new work can begin between the check and the erasure.
-        let order_ids: Vec<&OrderId> = found.iter().collect();
-        let orders = order::lock_all(db, tenant_id, &order_ids)?;
-        for order in &orders {
-            if let Some(why) = pending_work(db, tenant_id, order)? {
-                return Ok(Err(EraseError::Open {
-                    order_id: order.order_id.to_string(),
-                    why,
-                }));
-            }
+    for order in &orders {
+        if let Some(why) = pending_work(db, tenant_id, order)? {
+            return Err(EraseError::Open {
+                order_id: order.order_id.to_string(),
+                why,
+            });
         }
+    }
 
-        let now = db.now()?;
-        for order in &orders {
-            erase_content(db, tenant_id, order, now)?;
-            erase_shipments_and_refunds(db, tenant_id, order, now)?;
-            erase_messages(db, tenant_id, order)?;
-            erase_reasons_of_operators(db, tenant_id, order)?;
-            if let Some(key) = OrderKey::of(tenant_id, order) {
-                inbox::erase(db, &key)?;
-            }
-            record_in_audit_log(db, tenant_id, &order.order_id, reason, now)?;
-        }
+    let now = db.now()?;
+    for order in &orders {
+        erase_content(db, tenant_id, order, now)?;
+        erase_shipments_and_refunds(db, tenant_id, order, now)?;
+        erase_messages(db, tenant_id, order)?;
+        erase_reasons_of_operators(db, tenant_id, order)?;
+        record_in_audit_log(db, tenant_id, &order.order_id, reason, now)?;
+    }
 
-        if orders.is_empty() {
-            return Ok(Err(EraseError::Unknown));
-        }
-        Ok(Ok(orders.len()))
-    })?
+    Ok(orders)
 }
 
 /// Whether a text that identifies a customer is an email address, and not an opaque id.
-fn is_email_address(customer: &str) -> bool {
+#[must_use]
+pub fn is_email_address(customer: &str) -> bool {
     customer.contains('@')
 }
 

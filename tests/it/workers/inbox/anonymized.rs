@@ -1,14 +1,15 @@
 //! Orders whose personal data the shop has removed.
 
-use order_service::order::erase::{EraseTarget, erase};
+use order_service::app::erasure::erase;
+use order_service::order::erase::EraseTarget;
 use serde_json::{Value, json};
-
-use super::{codes, expire, has_only};
-use crate::workers::retention::connect;
 use support::erp::FakeErp;
 use support::relay::{ManualRelay, shop_with};
 use support::woocommerce::{Capture, Woo, inbox, work};
 use support::world::{TENANT, World, on_either_database};
+
+use super::{codes, expire, has_only};
+use crate::workers::retention::connect;
 
 fn anonymized(modified: &str) -> Value {
     let mut order = Capture::read("01b").json();

@@ -3,20 +3,21 @@
 
 use std::cell::Cell;
 
+use order_service::app::erasure::erase;
 use order_service::db::Db;
-use order_service::order::erase::{EraseTarget, erase};
+use order_service::order::erase::EraseTarget;
 use order_service::store::connection::{Connection, Destination};
 use order_service::workers::reconcile::reexport::{ReexportRequest, reexport};
 use order_service::workers::reconcile::restored::mark_outcomes_unknown;
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use crate::commands::every_command::client;
-use crate::desk::page_at;
 use support::erp::{FakeErp, Step};
 use support::http::{Caller, Response, send};
 use support::relay::{ManualRelay, SECRET, operation, relay_config, remote, set};
 use support::world::{TENANT, World, on_both_databases, on_either_database};
+
+use crate::commands::every_command::client;
+use crate::desk::page_at;
 
 const EVERYTHING: &str =
     "order.amended,order.held,order.released,order.reopened,refund.withdrawn,payment.reversed";
