@@ -8,13 +8,13 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use diesel::dsl::min;
 use diesel::prelude::*;
 
-use crate::db::schema::{operations, tenants};
+use crate::commands::key_expiry::oldest_due;
+use crate::db::schema::tenants;
 use crate::db::{self, Db, DbError, Pool};
 use crate::id::TenantId;
-use crate::issues::IssueCode;
+use crate::issues::{self, IssueCode};
 use crate::order::verdicts;
 use crate::store::connection::outcome::Outcome;
 use crate::store::connection::{self, poll};
@@ -22,7 +22,7 @@ use crate::store::order::{channels, debts};
 use crate::store::shop;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::metrics::gauge::{self, Gauge, Sample};
-use crate::{issues, on_db, outbox, workers};
+use crate::{on_db, outbox, workers};
 
 /// How often the gauges are refreshed.
 const INTERVAL: Duration = Duration::from_mins(1);
@@ -210,20 +210,4 @@ impl TenantLabels {
             OTHER.to_owned()
         }
     }
-}
-
-/// When the cleaner's oldest work for a tenant is due. Reads the first entry of each of its
-/// indexes.
-fn oldest_due(db: &mut Db, tenant_id: &TenantId) -> Result<Option<db::Timestamp>, DbError> {
-    let of_tenant = operations::table.filter(operations::tenant_id.eq(tenant_id));
-    let body: Option<db::Timestamp> = on_db!(&mut *db, conn => of_tenant
-        .filter(operations::response_body.is_not_null())
-        .filter(operations::replay_until.is_not_null())
-        .select(min(operations::replay_until))
-        .first(conn))?;
-    let key: Option<db::Timestamp> = on_db!(db, conn => of_tenant
-        .filter(operations::retain_until.is_not_null())
-        .select(min(operations::retain_until))
-        .first(conn))?;
-    Ok(body.into_iter().chain(key).min())
 }

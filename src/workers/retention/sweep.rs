@@ -2,19 +2,14 @@
 //! its own transaction and skips locked rows, leaving them to the next sweep. So a sweep can stop
 //! at any time, can run in several processes at once, and cannot deadlock.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
-use diesel::dsl::{self, exists};
-use diesel::prelude::*;
-
-use crate::commands::key_expiry::delete_expired;
-use crate::db::schema::{claims, operations};
+use crate::commands::key_expiry::{self, drop_bodies, forget_keys};
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::store::api_key;
 use crate::store::shop::retention as inbox;
-use crate::{load_skip_locked, on_db};
 
 model::token_enum! {
     /// The steps of a sweep. Keys come first, because deleting a key also deletes its response.
@@ -53,7 +48,7 @@ pub struct Batch {
 #[derive(Debug)]
 pub struct Sweep {
     now: Timestamp,
-    limit: usize,
+    limit: i64,
     waiting: VecDeque<(TenantId, SweepStep)>,
 }
 
@@ -70,7 +65,7 @@ impl Sweep {
         }
         Ok(Sweep {
             now,
-            limit: limit as usize,
+            limit: limit.into(),
             waiting,
         })
     }
@@ -89,10 +84,8 @@ impl Sweep {
     /// jumped by more than that since.
     pub(super) fn clock_has_run_for(&self, db: &mut Db, span: Duration) -> Result<bool, DbError> {
         for tenant_id in api_key::tenants(db)? {
-            let then = operations::table
-                .filter(operations::tenant_id.eq(tenant_id))
-                .filter(operations::created_at.between(self.now - 2 * span, self.now - span));
-            if on_db!(&mut *db, conn => diesel::select(exists(then)).get_result(conn))? {
+            let (from, until) = (self.now - 2 * span, self.now - span);
+            if key_expiry::has_operation_between(db, &tenant_id, from, until)? {
                 return Ok(true);
             }
         }
@@ -111,7 +104,7 @@ impl Sweep {
         let rows = db.transaction(LOCK_WAIT, |db| match step {
             SweepStep::Keys => forget_keys(db, &tenant_id, self.now, self.limit),
             SweepStep::Bodies => drop_bodies(db, &tenant_id, self.now, self.limit),
-            SweepStep::WebhookEvents => inbox::purge(db, &tenant_id, self.now, rows(self.limit)),
+            SweepStep::WebhookEvents => inbox::purge(db, &tenant_id, self.now, self.limit),
         })?;
         // A short batch does not end the step: a few locked rows must not postpone all the others.
         let next = if rows > 0 { Some(step) } else { step.next() };
@@ -130,35 +123,12 @@ impl Sweep {
 /// aborted.
 const LOCK_WAIT: Duration = Duration::from_millis(200);
 
-/// A tenant's operations past the key retention. Operations that are not final never expire.
-#[dsl::auto_type]
-#[expect(clippy::elidable_lifetime_names, reason = "the macro needs the name")]
-fn keys_due<'a>(tenant_id: &'a TenantId, now: Timestamp) -> _ {
-    operations::table
-        .filter(operations::tenant_id.eq(tenant_id))
-        .filter(operations::retain_until.le(now))
-}
-
-/// A tenant's operations past the response TTL whose response body is still stored.
-#[dsl::auto_type]
-#[expect(clippy::elidable_lifetime_names, reason = "the macro needs the name")]
-fn bodies_due<'a>(tenant_id: &'a TenantId, now: Timestamp) -> _ {
-    operations::table
-        .filter(operations::tenant_id.eq(tenant_id))
-        .filter(operations::response_body.is_not_null())
-        .filter(operations::replay_until.le(now))
-}
-
 fn first_step(
     db: &mut Db,
     tenant_id: &TenantId,
     now: Timestamp,
 ) -> Result<Option<SweepStep>, DbError> {
-    let due: (bool, bool) = on_db!(&mut *db, conn => diesel::select((
-        exists(keys_due(tenant_id, now)),
-        exists(bodies_due(tenant_id, now)),
-    ))
-    .get_result(conn))?;
+    let due = key_expiry::has_expired(db, tenant_id, now)?;
     Ok(match due {
         (true, _) => Some(SweepStep::Keys),
         (_, true) => Some(SweepStep::Bodies),
@@ -166,69 +136,6 @@ fn first_step(
             inbox::has_expired(db, tenant_id, now)?.then_some(SweepStep::WebhookEvents)
         }
     })
-}
-
-/// Deletes up to `limit` keys, oldest first. It locks the rows first, skipping locked ones, so a
-/// request may wait for the cleaner but never the reverse.
-///
-/// Operations and claims are not joined: the planner assumes that a key's four columns are
-/// independent, underestimates the join, and scans whole tables for each batch.
-fn forget_keys(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    now: Timestamp,
-    limit: usize,
-) -> Result<usize, DbError> {
-    let due = keys_due(tenant_id, now)
-        .order(operations::retain_until)
-        .limit(rows(limit))
-        .select((
-            operations::client_id,
-            operations::command,
-            operations::idempotency_key,
-        ));
-    let due: Vec<(String, String, String)> = load_skip_locked!(&mut *db, due)?;
-    let mut by_scope: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
-    for (client_id, command, key) in &due {
-        by_scope.entry((client_id, command)).or_default().push(key);
-    }
-    let mut forgotten = 0;
-    for ((client_id, command), keys) in by_scope {
-        let free = claims::table
-            .filter(claims::tenant_id.eq(tenant_id))
-            .filter(claims::client_id.eq(client_id))
-            .filter(claims::command.eq(command))
-            .filter(claims::idempotency_key.eq_any(&keys))
-            .select(claims::idempotency_key);
-        let free: Vec<String> = load_skip_locked!(&mut *db, free)?;
-        let free: Vec<&str> = free.iter().map(String::as_str).collect();
-        forgotten += delete_expired(db, tenant_id, client_id, command, &free, now)?;
-    }
-    Ok(forgotten)
-}
-
-/// Deletes up to `limit` stored response bodies and their field digests, oldest first.
-fn drop_bodies(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    now: Timestamp,
-    limit: usize,
-) -> Result<usize, DbError> {
-    let found = bodies_due(tenant_id, now)
-        .order(operations::replay_until)
-        .limit(rows(limit))
-        .select(operations::operation_id);
-    let found: Vec<String> = load_skip_locked!(&mut *db, found)?;
-    let nothing = None::<String>;
-    Ok(on_db!(db, conn => diesel::update(operations::table
-        .filter(operations::tenant_id.eq(tenant_id))
-        .filter(operations::operation_id.eq_any(&found)))
-        .set((operations::response_body.eq(&nothing), operations::field_digests.eq(&nothing)))
-        .execute(conn))?)
-}
-
-fn rows(limit: usize) -> i64 {
-    i64::try_from(limit).expect("a batch has at most 10,000 rows")
 }
 
 /// What a sweep would delete for one tenant.
@@ -250,12 +157,7 @@ pub fn due(db: &mut Db) -> Result<Vec<Due>, DbError> {
     db.snapshot(|db| {
         let mut due = Vec::new();
         for tenant_id in api_key::tenants(db)? {
-            let keys =
-                on_db!(&mut *db, conn => keys_due(&tenant_id, now).count().get_result(conn))?;
-            let bodies = on_db!(&mut *db, conn => bodies_due(&tenant_id, now)
-                .filter(operations::retain_until.gt(now))
-                .count()
-                .get_result(conn))?;
+            let (keys, bodies) = key_expiry::count_expired(db, &tenant_id, now)?;
             let webhook_events = inbox::count_expired(db, &tenant_id, now)?;
             if (keys, bodies, webhook_events) != (0, 0, 0) {
                 due.push(Due {
