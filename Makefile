@@ -111,7 +111,7 @@ package: ## build the Debian package, into target/debian (builds cargo-deb once)
 	@sh tests/tools/need-openssl.sh
 	@CARGO="$(CARGO)" sh tests/tools/need-cargo-deb.sh
 	$(CARGO) build --profile dist --locked --bin order-service
-	PATH="$${CARGO_TARGET_DIR:-target}/tools/bin:$$PATH" $(CARGO) deb --no-build --locked --profile dist
+	PATH="$${CARGO_TARGET_DIR:-target}/tools/bin:$$PATH" $(CARGO) deb --package order-service-server --no-build --locked --profile dist
 
 test-server: $(if $(PACKAGE),,package) ## run the deployment guide in a clean Debian container (needs root; option: PACKAGE)
 	@sh tests/tools/need-debian.sh

@@ -141,7 +141,8 @@ impl Gateways {
     }
 
     /// The HTTP client and the secrets with which a connection is opened.
-    pub(crate) fn access_for(&self, settings: Settings<'_>) -> &Access {
+    #[must_use]
+    pub fn access_for(&self, settings: Settings<'_>) -> &Access {
         if settings.allow_private {
             &self.private_access
         } else {

@@ -11,7 +11,6 @@
 //! `docs/ARCHITECTURE.md` explains the design, and lists the modules in the order of their layers.
 
 pub mod api;
-pub mod app;
 pub mod commands;
 pub mod config;
 pub mod connectors;

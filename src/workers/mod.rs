@@ -13,13 +13,11 @@ use std::time::Duration;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 
-pub mod collector;
 pub mod erp_sync;
 pub mod inbox;
 pub mod notify;
 pub mod reconcile;
 pub mod relay;
-pub mod retention;
 pub mod stock_sync;
 
 /// Runs `work` now, and again `interval` after each run has ended, until the future is dropped.

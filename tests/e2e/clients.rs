@@ -8,13 +8,12 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use serde_json::json;
-use tempfile::TempDir;
-
 use support::database::{Database, Dialect};
 use support::lossy_proxy::{LossyProxy, NetworkFault};
 use support::process::{self, Process};
 use support::samples::{self, Sample, SampleReceiver};
 use support::wait::until;
+use tempfile::TempDir;
 
 /// Seconds that are enough for every pause between the tries of a test.
 const PATIENT: &str = "60";
@@ -34,7 +33,7 @@ impl Client {
         let mut client = Command::new(self.start[0])
             .args(&self.start[1..])
             .args([&self.url, &self.folder.path().display().to_string()])
-            .current_dir(env!("CARGO_MANIFEST_DIR"))
+            .current_dir(support::repository::root())
             .envs([("SHOP_KEY", self.key.as_str()), ("SHOP_BUDGET", budget)])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

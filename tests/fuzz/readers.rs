@@ -72,7 +72,7 @@ fn delivery(sent: &[u8]) {
         },
         String::from_utf8_lossy(body),
     );
-    order_service::app::connectors::register();
+    order_service_server::connectors::register();
     for connector in connectors::shops() {
         let _ = connector.authenticate(&webhook, Some("tajne & <heslo>"));
         let _ = connector.foreign_sender(&webhook, "https://shop.example");

@@ -9,12 +9,10 @@ use std::time::Duration;
 
 use regex::Regex;
 use serde_json::Value;
-
 use support::database::{Database, Dialect};
 use support::process::Process;
 use support::wait::until;
 
-const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const README: &str = include_str!("../../README.md");
 
 /// Far longer than a verdict takes, even on a busy machine.
@@ -307,7 +305,7 @@ fn text_files() -> Vec<(PathBuf, String)> {
             .map(|entry| entry.expect("the entry is readable").path())
             .collect()
     };
-    let root = Path::new(ROOT);
+    let root = support::repository::root();
     let mut pending: Vec<PathBuf> = entries(root)
         .into_iter()
         .filter(|path| path.is_file())
@@ -384,7 +382,7 @@ fn relative_links_and_documentation_paths_resolve() {
     let links = Regex::new(r"\]\(([^():\s]+)\)").expect("the pattern is valid");
     let mentions =
         Regex::new(r"docs/[A-Za-z0-9_/-]+\.md(?:#[a-z0-9_-]+)?").expect("the pattern is valid");
-    let readme = Path::new(ROOT).join("README.md");
+    let readme = support::repository::root().join("README.md");
     let mut checked = 0_usize;
     let mut broken = Vec::new();
     for (path, text) in &text_files() {
@@ -418,7 +416,7 @@ fn relative_links_and_documentation_paths_resolve() {
 
 #[test]
 fn broken_links_are_detected() {
-    let readme = Path::new(ROOT).join("README.md");
+    let readme = support::repository::root().join("README.md");
     for link in ["docs", "#quick-start", "CONTRIBUTING.md#new-mechanisms"] {
         assert!(resolves(&readme, link), "{link}");
     }
@@ -433,7 +431,7 @@ fn the_service_is_the_only_default_binary() {
     let arguments = ["metadata", "--no-deps", "--offline", "--format-version=1"];
     let output = Command::new(env!("CARGO"))
         .args(arguments)
-        .current_dir(ROOT)
+        .current_dir(support::repository::root())
         .output()
         .expect("Cargo runs");
     let metadata: Value = serde_json::from_slice(&output.stdout).expect("Cargo prints JSON");

@@ -7,18 +7,18 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use thirtyfour::prelude::*;
-
-use super::browser::{Browser, browse};
 use support::database::Dialect;
 use support::ports::free_port;
 use support::process;
 use support::wait::until;
 use support::world::{SCOPES, prove};
+use thirtyfour::prelude::*;
+
+use super::browser::{Browser, browse};
 
 const SCRIPT: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
-    "/tests/e2e/desk/identity-provider.mjs"
+    "/../../tests/e2e/desk/identity-provider.mjs"
 );
 
 /// The provider's process. It ends with this value.

@@ -12,7 +12,7 @@ use support::cluster::{Cluster, find_programs};
 use support::ports::free_port;
 use support::wait::until;
 
-const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/tools/odoo");
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/tools/odoo");
 const APPS: &str = "sale_management,stock_delivery,mrp";
 /// Runs a program until standard input ends. The kernel closes that when the tests end, however
 /// they end.

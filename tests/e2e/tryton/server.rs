@@ -13,14 +13,16 @@ use base64::engine::general_purpose::URL_SAFE;
 use diesel::connection::SimpleConnection;
 use diesel::{Connection, SqliteConnection};
 use serde_json::{Value, json};
-use tempfile::TempDir;
-
 use support::database::sqlite_rows;
 use support::ports::free_port;
 use support::raw::RawConnection;
 use support::wait::until;
+use tempfile::TempDir;
 
-const SERVE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/tools/tryton/serve.py");
+const SERVE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../../tests/tools/tryton/serve.py"
+);
 const MISSING: &str =
     "the ERP of the tests is not set up; `make test-erp` does that, and runs them";
 /// A start takes two seconds on an idle machine; this is a limit for one that hangs.

@@ -6,12 +6,12 @@ use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use serde_json::{Value, json};
-
-use crate::tryton::server::Tryton;
 use support::database::Database;
 use support::ports::free_port;
 use support::process::{self, Process};
 use support::raw::RawConnection;
+
+use crate::tryton::server::Tryton;
 
 /// The tenant that owns the shop and the ERP.
 const TENANT: &str = "acme";
@@ -240,7 +240,7 @@ impl Drop for Shop {
 fn node(script: &str) -> Command {
     let mut node = Command::new("node");
     node.arg(
-        Path::new(env!("CARGO_MANIFEST_DIR"))
+        support::repository::root()
             .join("tests/e2e/vendure")
             .join(script),
     );

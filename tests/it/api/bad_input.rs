@@ -2,7 +2,6 @@
 //! service.
 
 use serde_json::Value;
-
 use support::head::Head;
 use support::http::Caller;
 use support::orders::{Tally, smallest, with};
@@ -110,7 +109,8 @@ fn malformed_bodies() -> Vec<(&'static str, Vec<u8>)> {
 #[test]
 fn the_parsers_handle_every_payload() {
     for folder in ["tests/payloads", "tests/payloads/woocommerce"] {
-        let files = std::fs::read_dir(folder).expect("the tests run in the repository");
+        let files = std::fs::read_dir(support::repository::path(folder))
+            .expect("it is part of the repository");
         let paths = files.map(|file| file.expect("a folder can be read to its end").path());
         let read: Vec<()> = paths
             .filter(|path| path.is_file())

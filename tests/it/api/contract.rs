@@ -8,7 +8,6 @@ mod served;
 mod webhooks;
 
 use std::fs;
-use std::path::Path;
 
 use jsonschema::Validator;
 use order_service::api;
@@ -22,7 +21,7 @@ pub fn made() -> Value {
 
 /// A file of the repository.
 fn stored(path: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
+    let path = support::repository::root().join(path);
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 

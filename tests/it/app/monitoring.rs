@@ -6,10 +6,8 @@ mod plans;
 use std::time::Duration;
 
 use order_service::telemetry::metrics::{Metrics, PoolConnections};
-use order_service::workers::collector;
+use order_service_server::gauges;
 use serde_json::json;
-
-use crate::workers::retention::{self, DAY, clock_plus, connect};
 use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::process::Process;
@@ -17,14 +15,15 @@ use support::relay::{self, FAST, ManualRelay, SECRET, create, operation, shop_wi
 use support::wait::eventually;
 use support::world::{TENANT, World, on_either_database};
 
+use crate::workers::retention::{self, DAY, clock_plus, connect};
+
 const SOON: Duration = Duration::from_mins(3);
 
 /// What the metrics tell of the database now.
 fn page(world: &World) -> String {
     let metrics = Metrics::new(PoolConnections::default);
-    metrics.set_gauges(
-        &collector::read(&mut connect(world.database())).expect("the gauges can be read"),
-    );
+    metrics
+        .set_gauges(&gauges::read(&mut connect(world.database())).expect("the gauges can be read"));
     metrics.render()
 }
 

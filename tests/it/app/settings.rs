@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use order_service::config::{self, Config, ConfigError, CorsOrigins, DatabaseUrl, LogFormat};
-
 use support::database::{Database, Dialect};
 use support::process;
 
@@ -337,7 +336,7 @@ fn booleans_accept_on_off_true_and_false() {
 
 #[test]
 fn env_example_is_up_to_date() {
-    let committed =
-        std::fs::read_to_string(".env.example").expect("tests run in the repository root");
+    let committed = std::fs::read_to_string(support::repository::path(".env.example"))
+        .expect("it is part of the repository");
     assert_eq!(config::env_example(), committed, "run `make settings`");
 }

@@ -5,11 +5,12 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use super::pooler::Pooler;
 use support::cluster::{Cluster, find_programs};
 use support::database::{Database, Dialect};
 use support::transaction::OpenTransaction;
 use support::wait::until;
+
+use super::pooler::Pooler;
 
 fn database_with_a_note() -> Database {
     let database = Database::empty(Dialect::Postgres);
@@ -21,7 +22,7 @@ fn backup(url: &str, directory: &Path) -> Command {
     let programs = find_programs().expect("PostgreSQL is installed");
     let mut command = Command::new(concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/deploy/backup/backup.sh"
+        "/../../deploy/backup/backup.sh"
     ));
     command.arg(directory).stdout(Stdio::null()).env_clear();
     command

@@ -6,12 +6,10 @@ use std::time::Duration;
 use diesel::RunQueryDsl;
 use diesel::dsl::sql;
 use diesel::sql_types::Text;
-use order_service::app::migrate;
 use order_service::db::Db;
 use order_service::workers::relay::due;
+use order_service_server::app::migrate;
 use serde_json::{Value, json};
-
-use crate::workers::retention::plans::statements_of;
 use support::database::{Database, Dialect};
 use support::erp::FakeErp;
 use support::orders::{Tally, smallest};
@@ -19,6 +17,8 @@ use support::relay::{ManualRelay, SECRET, connect, create, shop_with};
 use support::settings::config;
 use support::wait::eventually;
 use support::world::{TENANT, World, on_postgres};
+
+use crate::workers::retention::plans::statements_of;
 
 /// The part of Citus that the service uses, in a schema of its own like the real one. The tenants
 /// whose names begin with `other` are on the first worker.

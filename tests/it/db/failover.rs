@@ -10,11 +10,9 @@ use diesel::connection::SimpleConnection;
 use diesel::dsl::sql;
 use diesel::sql_types::Text;
 use futures_util::future::{join_all, poll_immediate};
-use order_service::app::migrate;
 use order_service::db::{Db, DbError, Pool, Pools};
 use order_service::on_db;
-
-use super::migrations::make_a_migration_pending;
+use order_service_server::app::migrate;
 use support::cluster::Cluster;
 use support::database::Database;
 use support::http::Caller;
@@ -23,6 +21,8 @@ use support::proxy::{Mode, Proxy};
 use support::settings::config;
 use support::wait::{eventually, until};
 use support::world::{CLIENT, SCOPES, TENANT, World, issue_api_key, on_postgres};
+
+use super::migrations::make_a_migration_pending;
 
 /// The recovery time allowed on a busy machine. The chaos tests hold the service to ten seconds.
 const RECOVERY: Duration = Duration::from_mins(1);

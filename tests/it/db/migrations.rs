@@ -1,10 +1,7 @@
 //! Which databases this version runs on, and when it migrates them.
 
-use order_service::app::migrate;
 use order_service::db::Db;
-use tempfile::TempDir;
-
-use super::upgrade::{DIALECTS, Saved};
+use order_service_server::app::migrate;
 use support::database::{Database, Dialect};
 use support::erp::FakeErp;
 use support::orders::{Tally, smallest};
@@ -14,6 +11,9 @@ use support::settings::config;
 use support::transaction::OpenTransaction;
 use support::wait::until;
 use support::world::{World, on_both_databases, on_postgres};
+use tempfile::TempDir;
+
+use super::upgrade::{DIALECTS, Saved};
 
 const MIGRATE_OFF: (&str, &str) = ("ORDERS_MIGRATE", "off");
 

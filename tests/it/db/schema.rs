@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use super::upgrade::{DIALECTS, Saved};
 use support::database::{Database, Dialect};
+
+use super::upgrade::{DIALECTS, Saved};
 
 const DESCRIBE_POSTGRES: &str = include_str!("../../tools/describe-schema.sql");
 
@@ -67,8 +68,8 @@ fn a_new_database_and_an_upgraded_one_have_the_same_schema() {
 fn the_documented_schema_matches_the_migrations() {
     let rows = Database::migrated(Dialect::Postgres).rows(DESCRIBE_POSTGRES);
     let migrated = rows[0]["schema"].as_str().expect("the query returns text");
-    let documented =
-        fs::read_to_string("docs/schema.sql").expect("the tests run in the repository root");
+    let documented = fs::read_to_string(support::repository::path("docs/schema.sql"))
+        .expect("it is part of the repository");
     let advice = "docs/schema.sql is out of date; run `make schema`";
     for (documented, migrated) in documented.lines().zip(migrated.lines()) {
         assert_eq!(documented, migrated, "{advice}");

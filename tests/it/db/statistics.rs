@@ -2,17 +2,17 @@
 //! PostgreSQL. Like the service, these tests never run `ANALYZE`.
 
 use order_service::api::search::{self, Filter};
-use order_service::app::migrate;
 use order_service::db::Db;
 use order_service::id::OrderId;
 use order_service::issues;
 use order_service::store::shipment;
 use order_service::store::shop::{OrderKey, events};
-
-use crate::workers::retention::plans::{plan, statements_of};
+use order_service_server::app::migrate;
 use support::database::Database;
 use support::settings::config;
 use support::world::{World, on_postgres};
+
+use crate::workers::retention::plans::{plan, statements_of};
 
 fn database(home: &tempfile::TempDir) -> Database {
     let url = format!("sqlite://{}", home.path().join("orders.db").display());

@@ -3,10 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use order_service::app::migrate;
+use order_service_server::app::migrate;
 use reqwest::Method;
 use serde_json::{Value, json};
-
 use support::database::{Database, Dialect};
 use support::http::{Caller, send};
 use support::process::Process;
@@ -69,7 +68,8 @@ impl Saved {
             Dialect::Postgres => "postgres",
         };
         let path = format!("tests/it/db/upgrade/{directory}/{name}.{extension}");
-        std::fs::read_to_string(path).expect("the tests run in the repository root")
+        std::fs::read_to_string(support::repository::path(path))
+            .expect("it is part of the repository")
     }
 }
 

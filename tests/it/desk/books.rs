@@ -2,16 +2,16 @@
 
 use order_service::commands::amend_order::AmendOrder;
 use order_service::order::verdicts::{self, VerdictCounts};
-use order_service::workers::collector;
+use order_service_server::gauges;
 use serde_json::json;
+use support::checks::{check, exported};
+use support::relay::submit;
+use support::world::{TENANT, World, on_both_databases};
 
 use super::balance::assert_shows;
 use super::repairs::{Operator, values};
 use crate::db::migrations::complete_orders;
 use crate::workers::retention::connect;
-use support::checks::{check, exported};
-use support::relay::submit;
-use support::world::{TENANT, World, on_both_databases};
 
 async fn assert_lists(world: &World, query: &str, expected: &[&str]) {
     let page = world
@@ -36,7 +36,7 @@ fn counts(world: &World) -> VerdictCounts {
 }
 
 fn gauge(world: &World, name: &str, labels: &[&str]) -> Option<i64> {
-    let samples = collector::read(&mut connect(world.database())).expect("the database works");
+    let samples = gauges::read(&mut connect(world.database())).expect("the database works");
     samples
         .iter()
         .find(|sample| sample.gauge.name == name && sample.labels == labels)

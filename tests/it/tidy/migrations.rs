@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use regex::Regex;
-
 use support::database::{Database, Dialect};
 
 /// Looked up before anybody knows the tenant.
@@ -93,7 +92,7 @@ fn table_after<'a>(statement: &'a str, words: &str) -> Option<&'a str> {
 
 #[test]
 fn the_migrations_keep_the_rules_for_the_schema() {
-    let mut migrations: Vec<_> = fs::read_dir("migrations/postgres")
+    let mut migrations: Vec<_> = fs::read_dir(support::repository::path("migrations/postgres"))
         .expect("they are part of the repository")
         .flatten()
         .collect();
@@ -120,7 +119,7 @@ fn later_migrations_sort_after_the_baseline() {
         .expect("the pattern is valid");
 
     for directory in ["migrations/postgres", "migrations/sqlite"] {
-        let mut names: Vec<String> = fs::read_dir(directory)
+        let mut names: Vec<String> = fs::read_dir(support::repository::path(directory))
             .expect("they are part of the repository")
             .flatten()
             .map(|entry| entry.file_name().to_string_lossy().into_owned())

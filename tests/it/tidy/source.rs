@@ -2,7 +2,6 @@
 //! Paths are taken from the tokens, so that macro arguments count too.
 
 use std::fs;
-use std::path::Path;
 
 use proc_macro2::{Delimiter, Group, Ident, TokenStream, TokenTree};
 
@@ -30,7 +29,7 @@ pub struct Mention {
 
 /// Reads every Rust file below a directory of the repository.
 pub fn read(directory: &str) -> Vec<Source> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = support::repository::root();
     let mut found = Vec::new();
     let mut open = vec![root.join(directory)];
     while let Some(directory) = open.pop() {

@@ -123,7 +123,7 @@ fn expire(world: &World) {
 
 /// The value of a metric.
 fn figure(world: &World, name: &str) -> Option<i64> {
-    let readings = order_service::workers::collector::read(&mut connect(world.database()))
+    let readings = order_service_server::gauges::read(&mut connect(world.database()))
         .expect("the database works");
     readings
         .iter()

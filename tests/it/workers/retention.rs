@@ -3,9 +3,8 @@
 
 use chrono::DateTime;
 use order_service::db::Db;
-use order_service::workers::retention::{Batch, Sweep};
+use order_service_server::cleaner::{Batch, Sweep};
 use serde_json::{Value, json};
-
 use support::database::{Database, Dialect};
 use support::http::Response;
 use support::settings::config;

@@ -3,9 +3,7 @@
 //! Most tests share one server, and get a database cloned from a migrated template. Every server is
 //! owned by `tests/tools/keep-postgres.sh`, which removes it even if the test process is killed.
 
-use std::env;
 use std::ffi::OsString;
-use std::fs;
 use std::io::{Read, Write};
 use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::os::unix::process::CommandExt;
@@ -14,11 +12,12 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
+use std::{env, fs};
 
 use diesel::connection::SimpleConnection;
 use diesel::sql_types::{Array, Integer};
 use diesel::{Connection, PgConnection, QueryResult, RunQueryDsl};
-use order_service::app::migrate;
+use server::app::migrate;
 
 use super::database::Database;
 use super::ports::free_port;

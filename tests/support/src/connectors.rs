@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-pub use order_service::app::connectors::register;
 use order_service::config::Secrets;
 use order_service::connectors::Gateways;
+pub use server::connectors::register;
 
 /// [`Gateways::new`], with the connectors of the program.
 pub fn gateways(secrets: Secrets, timeout: Duration, allow_private: bool) -> Gateways {

@@ -18,8 +18,8 @@ use diesel::row::{Field, NamedRow, Row};
 use diesel::sql_types::{BigInt, Binary, Double, Text};
 use diesel::sqlite::{Sqlite, SqliteType};
 use diesel::{Connection, PgConnection, QueryResult, RunQueryDsl, SqliteConnection, sql_query};
-use order_service::app::migrate;
 use serde_json::{Map, Value};
+use server::app::migrate;
 use tempfile::TempDir;
 
 use super::cluster::Cluster;

@@ -20,6 +20,7 @@ pub mod process;
 pub mod proxy;
 pub mod raw;
 pub mod relay;
+pub mod repository;
 pub mod samples;
 pub mod scripted;
 pub mod settings;

@@ -243,14 +243,12 @@ pub fn binary() -> PathBuf {
     release_build().unwrap_or_else(debug_build)
 }
 
-/// The binary that Cargo built with the tests. Without Cargo, as in a debugger, the usual place.
+/// The binary that Cargo has built with the tests.
 #[expect(clippy::disallowed_methods, reason = "not a setting of the service")]
 fn debug_build() -> PathBuf {
-    let usual = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../target/debug/order-service"
-    );
-    std::env::var_os("CARGO_BIN_EXE_order-service").map_or_else(|| usual.into(), PathBuf::from)
+    std::env::var_os("CARGO_BIN_EXE_order-service")
+        .map(PathBuf::from)
+        .expect("Cargo runs the tests, or TEST_PROGRAM names the binary")
 }
 
 /// The binary at the absolute path `TEST_PROGRAM`, which replaces the debug build.

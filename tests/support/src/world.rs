@@ -14,11 +14,11 @@ use actix_web::dev::ServerHandle;
 use actix_web::rt::task::JoinHandle;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
-use order_service::app::{App, StartError};
 use order_service::db::{Db, OpenError};
 use order_service::id::TenantId;
 use order_service::store::api_key;
 use serde_json::Value;
+use server::app::{App, StartError};
 
 use super::database::{Database, Dialect};
 use super::http::Caller;

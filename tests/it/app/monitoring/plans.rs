@@ -1,11 +1,11 @@
 //! The metrics collector's queries use indexes.
 
-use order_service::workers::collector;
+use order_service_server::gauges;
+use support::database::Dialect;
+use support::world::{World, on_both_databases};
 
 use crate::workers::retention::clock_plus;
 use crate::workers::retention::plans::{PLAN_OF, plan, statements_of};
-use support::database::Dialect;
-use support::world::{World, on_both_databases};
 
 on_both_databases! {
     async fn the_collector_scans_no_large_table_in_matrix(world: World) {
@@ -25,7 +25,7 @@ on_both_databases! {
             database.execute(PLAN_OF);
         }
         let mut readings = Vec::new();
-        let asked = statements_of(database, |db| readings = collector::read(db).expect("the figures can be read"));
+        let asked = statements_of(database, |db| readings = gauges::read(db).expect("the figures can be read"));
         let waiting = readings.iter().find(|reading| reading.gauge.name == "orders_messages_waiting").expect("much waits");
         assert_eq!(waiting.value, 200);
         let mut by_index = 0;

@@ -3,16 +3,16 @@
 
 use std::fmt::Write;
 
-use order_service::workers::retention::Sweep;
+use order_service_server::cleaner::Sweep;
 use sha2::{Digest, Sha256};
+use support::erp::Step as Response;
+use support::relay::connect_on as connect;
 
 use super::contract::{Age, Scope, TENANT_OF};
 use super::rules::{EXPORTS, Message, Tenant};
 use super::runner::{CLIENTS, Fixture, READ, Runner, WRITE};
 use super::step::Rights;
 use crate::workers::retention::{FORGOTTEN, SPENT, age_where, clock_plus};
-use support::erp::Step as Response;
-use support::relay::connect_on as connect;
 
 /// Long ago, as both databases write it.
 const LONG_AGO: &str = "2020-01-01 00:00:00";

@@ -1,7 +1,7 @@
 //! Orders whose personal data the shop has removed.
 
-use order_service::app::erasure::erase;
 use order_service::order::erase::EraseTarget;
+use order_service_server::erasure::erase;
 use serde_json::{Value, json};
 use support::erp::FakeErp;
 use support::relay::{ManualRelay, shop_with};

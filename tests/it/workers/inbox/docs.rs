@@ -4,7 +4,6 @@ use std::process::Command;
 use std::time::Duration;
 
 use regex::Regex;
-
 use support::database::{Database, Dialect};
 use support::process::Process;
 use support::wait::until;
@@ -47,7 +46,7 @@ fn documented_commands_import_an_order() {
     assert!(first_start.terminate().0.success());
 
     let home = tempfile::tempdir().expect("a temporary directory");
-    let repository = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
+    let repository = support::repository::root();
     std::os::unix::fs::symlink(repository.join("tests"), home.path().join("tests"))
         .expect("a link can be made");
     let run = |commands: &str| {

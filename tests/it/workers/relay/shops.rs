@@ -458,7 +458,7 @@ on_either_database! {
         assert_eq!(states, [json!(["shop:web", "healthy"]), json!(["shop:woocommerce/sk", "circuit_open"])]);
         assert!(page_at(&world, "/desk").await.contains("the key lacks the permission Read/Write"));
         let mut db = order_service::db::Db::open(&relay_config(world.database(), &[]).database).expect("it takes connections");
-        let readings = order_service::workers::collector::read(&mut db).expect("the database works");
+        let readings = order_service_server::gauges::read(&mut db).expect("the database works");
         assert!(readings.iter().any(|reading| reading.labels == [TENANT.as_str(), "shop:woocommerce/sk", "misconfigured"]));
         tell(&world, CHANNEL, &["none"]);
         assert_eq!(world.count("operations WHERE status <> 'succeeded'"), 0);

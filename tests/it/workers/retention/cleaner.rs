@@ -57,7 +57,7 @@ on_both_databases! {
         seed(world.database(), "late", 2, -DAY, -60);
         seed(world.database(), "early", 2, -DAY, -120);
         let mut db = connect(world.database());
-        let mut sweeping = order_service::workers::retention::Sweep::begin(&mut db, 2).expect("the database answers");
+        let mut sweeping = order_service_server::cleaner::Sweep::begin(&mut db, 2).expect("the database answers");
         let first = sweeping.clean_batch(&mut db).expect("done").expect("there is something to do");
         assert_eq!((first.step.as_str(), first.rows), ("keys", 2));
         let left = world.rows("SELECT idempotency_key FROM claims ORDER BY idempotency_key");

@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex};
 use diesel::Connection;
 use diesel::connection::InstrumentationEvent;
 use order_service::db::Db;
-use order_service::workers::retention::Sweep;
-
-use super::{DAY, clock_plus, connect, seed};
+use order_service_server::cleaner::Sweep;
 use support::database::{Database, Dialect};
 use support::world::{World, on_both_databases};
+
+use super::{DAY, clock_plus, connect, seed};
 
 /// What `work` sends to the database: the SQL, a marker, and the values.
 pub fn statements_of(database: &Database, work: impl FnOnce(&mut Db)) -> Vec<String> {

@@ -3,18 +3,18 @@
 
 use std::time::{Duration, Instant};
 
-use order_service::workers::retention::{Batch, Sweep, SweepStep};
+use order_service_server::cleaner::{Batch, Sweep, SweepStep};
 use serde_json::Value;
-
-use crate::workers::retention::{
-    DAY, FORGOTTEN, SPENT, age_where, assert_whole, connect, order, seed,
-};
 use support::database::Dialect;
 use support::http::{Caller, Response};
 use support::matrix;
 use support::relay::shop_without_erp;
 use support::wait::eventually;
 use support::world::{World, on_both_databases, prove};
+
+use crate::workers::retention::{
+    DAY, FORGOTTEN, SPENT, age_where, assert_whole, connect, order, seed,
+};
 
 /// How many keys are replayed against the cleaner: half of them spent, half of them forgotten.
 const ROUNDS: u32 = 1_000;

@@ -3,16 +3,16 @@
 use std::sync::{Arc, Barrier};
 
 use order_service::db::Db;
-use order_service::workers::collector;
+use order_service_server::gauges;
 use serde_json::{Value, json};
-
-use super::fakes::{ERP_STOCK, ORDERS, PROBE, Store, WRITE};
-use super::{Fixture, make_due, syncer};
-use crate::workers::retention::clock_plus;
 use support::relay::{self, make_due as make_messages_due};
 use support::scripted::Action;
 use support::settings::config;
 use support::world::{TENANT, World, on_either_database};
+
+use super::fakes::{ERP_STOCK, ORDERS, PROBE, Store, WRITE};
+use super::{Fixture, make_due, syncer};
+use crate::workers::retention::clock_plus;
 
 /// Runs a round that waits, after it has read the products, until `meanwhile` is done.
 pub(super) async fn interrupted_round(fixture: &Fixture<'_>, meanwhile: impl Future<Output = ()>) {
@@ -36,7 +36,7 @@ pub(super) async fn interrupted_round(fixture: &Fixture<'_>, meanwhile: impl Fut
 fn gauge(world: &World, name: &str) -> Option<i64> {
     let mut db =
         Db::open(&config(world.database().url(), &[]).database).expect("the database opens");
-    let samples = collector::read(&mut db).expect("the gauges can be read");
+    let samples = gauges::read(&mut db).expect("the gauges can be read");
     samples
         .iter()
         .find(|sample| sample.gauge.name == name)

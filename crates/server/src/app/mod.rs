@@ -15,27 +15,25 @@ use connector::erp::webhook::receiver_test::{OrderTemplate, ReceiverTest};
 use connector::erp::{Gateway, sandbox};
 use futures_util::FutureExt;
 use futures_util::future::try_join;
+use order_service::api::http::{limits, trace};
+use order_service::api::{self, AppState, Readiness};
+use order_service::config::{self, Config, CorsOrigins};
+use order_service::connectors::Gateways;
+use order_service::db::{self, Db, MigrateError, OpenError, Pool, Pools, Usage};
+use order_service::id::TenantId;
+use order_service::store::api_key::{self, KeyError, SCOPES, last_use, session};
+use order_service::store::connection::{Connection, Destination, NO_ERP};
+use order_service::telemetry::metrics::{Metrics, PoolConnections, Role};
+use order_service::workers::relay::{self, Relay, ToShop};
+use order_service::{desk, outbox};
 use smtp::Mailers;
 use tokio::sync::oneshot;
 
-use crate::api::http::{limits, trace};
-use crate::api::{self, AppState, Readiness};
-use crate::config::{self, Config, CorsOrigins};
-use crate::connectors::Gateways;
-use crate::db::{self, Db, MigrateError, OpenError, Pool, Pools, Usage};
-use crate::id::TenantId;
-use crate::store::api_key::{self, KeyError, SCOPES, last_use, session};
-use crate::store::connection::{Connection, Destination, NO_ERP};
-use crate::telemetry::metrics::{Metrics, PoolConnections, Role};
-use crate::workers::collector;
-use crate::workers::relay::{self, Relay, ToShop};
-use crate::workers::retention::Cleaner;
-use crate::{desk, outbox};
+use crate::cleaner::Cleaner;
+use crate::gauges;
 
 mod background;
-pub mod connectors;
 mod database;
-pub mod erasure;
 mod standalone_relay;
 
 use background::Task;
@@ -229,7 +227,7 @@ impl App {
         if self.metrics_server.is_some() {
             tasks.push((
                 "the collector",
-                Box::pin(collector::run(pools.for_background().reads, metrics())),
+                Box::pin(gauges::run(pools.for_background().reads, metrics())),
             ));
         }
         if let Some(relay) = &self.relay {
@@ -336,14 +334,14 @@ async fn housekeeping(state: web::Data<AppState>) {
         state.sign_ins.forget_idle();
         write_used_keys(&state).await
     };
-    crate::workers::every("housekeeping", Duration::from_mins(1), work).await;
+    order_service::workers::every("housekeeping", Duration::from_mins(1), work).await;
 }
 
 /// How often polls are scheduled for shops whose webhooks were missed.
 const MISSED_TICK: Duration = Duration::from_secs(1);
 
 async fn schedule_missed_polls(state: web::Data<AppState>) {
-    crate::workers::every("missed webhooks", MISSED_TICK, async || {
+    order_service::workers::every("missed webhooks", MISSED_TICK, async || {
         state.missed.write(&state.pools.writes).await
     })
     .await;

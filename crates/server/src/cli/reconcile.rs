@@ -7,7 +7,6 @@ use chrono::{DateTime, NaiveDate, NaiveTime};
 use clap::Args;
 use connector::erp::sandbox;
 use indicatif::{ProgressBar, ProgressStyle};
-use order_service::app;
 use order_service::config::Config;
 use order_service::db::{Pool, Timestamp};
 use order_service::id::TenantId;
@@ -15,6 +14,7 @@ use order_service::store::connection::{self, Destination};
 use order_service::workers::reconcile::{Event, Finding, Reconciler, Summary};
 
 use super::{CliError, hint, open_existing, printable};
+use crate::app;
 
 /// Exit code when the two sides differ, as in diff(1).
 const DIFFERENT: u8 = 1;
@@ -44,7 +44,7 @@ pub(crate) fn run(config: &Config, args: &Reconcile) -> Result<ExitCode, CliErro
         } else {
             ExitCode::from(DIFFERENT)
         }),
-        Err(error) if crate::is_broken_pipe(error.as_ref()) => Err(error),
+        Err(error) if crate::cli::arguments::is_broken_pipe(error.as_ref()) => Err(error),
         Err(error) => {
             hint(format!("order-service: {error}"));
             Ok(ExitCode::from(TROUBLE))

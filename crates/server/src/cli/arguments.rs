@@ -1,4 +1,4 @@
-//! The `order-service` binary: the server, the relay and the commands for operators.
+//! The subcommands of `order-service`, and the start of the two that keep running.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write, stdout};
@@ -9,19 +9,16 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 use order_service::api;
-use order_service::app::{self, App, DemoKeys, StandaloneRelay};
 use order_service::config::{self, Config};
 use order_service::db::{self, Db, MigrationStatus, Pool};
 use order_service::id::TenantId;
 use order_service::telemetry::{COMMIT, VERSION, logging, trace};
-use order_service::workers::retention::{self, Cleaner, Due, SweepStep};
 
-mod cli;
-
-use cli::CliError;
-
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use super::{
+    CliError, backup, erase, erp, key, mail, migrate, notify, person, prices, shop, stock,
+};
+use crate::app::{self, App, DemoKeys, StandaloneRelay};
+use crate::cleaner::{self, Cleaner, Due, SweepStep};
 
 #[derive(Parser)]
 #[command(
@@ -38,7 +35,7 @@ enum Command {
     /// Create or migrate the database, then serve the API until SIGTERM or SIGINT.
     Serve,
     /// Apply pending database migrations, or list them.
-    Migrate(cli::migrate::Migrate),
+    Migrate(migrate::Migrate),
     /// Back up the SQLite database. Safe while the service runs, unlike copying the file.
     Backup {
         /// The backup file. It must not exist.
@@ -63,33 +60,33 @@ enum Command {
     Relay,
     /// Configure, check and reconcile a tenant's ERP connection.
     #[command(subcommand)]
-    Erp(cli::erp::Command),
+    Erp(erp::Command),
     /// Configure and check a tenant's mail server.
     #[command(subcommand)]
-    Mail(cli::mail::Command),
+    Mail(mail::Command),
     /// Configure shops that send orders by webhook.
     #[command(subcommand)]
-    Shop(cli::shop::Command),
+    Shop(shop::Command),
     /// Sync stock levels from the ERP to shops.
     #[command(subcommand)]
-    Stock(cli::stock::Command),
+    Stock(stock::Command),
     /// Sync regular prices from the ERP to shops.
     #[command(subcommand)]
-    Prices(cli::prices::Command),
+    Prices(prices::Command),
     /// Notify operators when orders need attention or a connection is down.
     #[command(subcommand)]
-    Notify(cli::notify::Command),
+    Notify(notify::Command),
     /// Delete expired responses and idempotency keys.
     #[command(subcommand)]
     Retention(Retention),
     /// Permanently remove personal data from finished orders.
-    Erase(cli::erase::Erase),
+    Erase(erase::Erase),
     /// Manage API keys.
     #[command(subcommand)]
-    Key(cli::key::Command),
+    Key(key::Command),
     /// Manage the people who use the desk through single sign-on.
     #[command(subcommand)]
-    Person(cli::person::Command),
+    Person(person::Command),
 }
 
 #[derive(Subcommand)]
@@ -105,9 +102,8 @@ enum Retention {
     },
 }
 
-fn main() -> ExitCode {
-    app::connectors::register();
-
+/// Runs the subcommand that the arguments of the process name.
+pub(crate) fn main() -> ExitCode {
     let result = run(Cli::parse().command);
     match result {
         Ok(code) => code,
@@ -120,7 +116,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn is_broken_pipe(error: &(dyn std::error::Error + 'static)) -> bool {
+pub(super) fn is_broken_pipe(error: &(dyn std::error::Error + 'static)) -> bool {
     error
         .downcast_ref::<io::Error>()
         .is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
@@ -155,23 +151,23 @@ fn run(command: Command) -> Result<ExitCode, CliError> {
     }
     match command {
         Command::Serve => serve(config)?,
-        Command::Migrate(migrate) => return cli::migrate::run(&config, &migrate),
-        Command::Backup { file } => cli::backup::backup(&config.database, &file)?,
+        Command::Migrate(migrate) => return migrate::run(&config, &migrate),
+        Command::Backup { file } => backup::backup(&config.database, &file)?,
         Command::Restore { file, with_journal } => {
-            cli::backup::restore(&config.database, &file, with_journal)?;
+            backup::restore(&config.database, &file, with_journal)?;
         }
-        Command::Restored => cli::backup::restored(&config.database)?,
+        Command::Restored => backup::restored(&config.database)?,
         Command::Relay => relay(config)?,
-        Command::Erp(command) => return cli::erp::run(&config, command),
-        Command::Mail(command) => cli::mail::run(&config, command)?,
-        Command::Shop(command) => cli::shop::run(&config, command)?,
-        Command::Stock(command) => cli::stock::run(&config, command)?,
-        Command::Prices(command) => cli::prices::run(&config, command)?,
-        Command::Notify(command) => cli::notify::run(&config, command)?,
+        Command::Erp(command) => return erp::run(&config, command),
+        Command::Mail(command) => mail::run(&config, command)?,
+        Command::Shop(command) => shop::run(&config, command)?,
+        Command::Stock(command) => stock::run(&config, command)?,
+        Command::Prices(command) => prices::run(&config, command)?,
+        Command::Notify(command) => notify::run(&config, command)?,
         Command::Retention(Retention::Run { dry_run, force }) => clean(&config, dry_run, force)?,
-        Command::Erase(args) => cli::erase::run(&config, &args)?,
-        Command::Key(command) => cli::key::run(&config, command)?,
-        Command::Person(command) => cli::person::run(&config, command)?,
+        Command::Erase(args) => erase::run(&config, &args)?,
+        Command::Key(command) => key::run(&config, command)?,
+        Command::Person(command) => person::run(&config, command)?,
         Command::Openapi | Command::Settings => {
             unreachable!("handled before the settings are read")
         }
@@ -282,7 +278,7 @@ fn clean(config: &Config, dry_run: bool, force: bool) -> Result<(), CliError> {
         );
     }
     if dry_run {
-        for due in retention::due(&mut db)? {
+        for due in cleaner::due(&mut db)? {
             let Due {
                 tenant_id,
                 keys,
@@ -296,7 +292,7 @@ fn clean(config: &Config, dry_run: bool, force: bool) -> Result<(), CliError> {
         }
         return Ok(());
     }
-    if !force && retention::clock_may_have_jumped(&mut db)? {
+    if !force && cleaner::clock_may_have_jumped(&mut db)? {
         let now = db::rfc3339(db.now()?);
         return Err(format!(
             "the cleanup is days overdue; if the database's time ({now}) is correct, add --force"

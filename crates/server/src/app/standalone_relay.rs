@@ -9,15 +9,15 @@ use actix_web::dev::Server;
 use actix_web::web;
 use futures_util::FutureExt;
 use futures_util::future::join;
+use order_service::api::Readiness;
+use order_service::config::Config;
+use order_service::db::Pools;
+use order_service::store::shop::Missed;
+use order_service::telemetry::metrics::Role;
+use order_service::workers::relay::Relay;
 use tokio::sync::oneshot;
 
 use super::{StartError, background, metrics_of, serve_metrics};
-use crate::api::Readiness;
-use crate::config::Config;
-use crate::db::Pools;
-use crate::store::shop::Missed;
-use crate::telemetry::metrics::Role;
-use crate::workers::relay::Relay;
 
 /// The standalone relay, ready to run. On SQLite it competes with the serving process for the write
 /// lock.

@@ -1,5 +1,6 @@
 //! CLI subcommands.
 
+pub(crate) mod arguments;
 pub(crate) mod backup;
 mod connection;
 pub(crate) mod erase;
@@ -17,12 +18,13 @@ pub(crate) mod stock;
 use std::fmt::Display;
 use std::io::{Write, stderr, stdout};
 
-use order_service::app;
 use order_service::config::Config;
 use order_service::db::Db;
 use order_service::id::TenantId;
 use order_service::store::audit_log::security::{self, Action, Event};
 use url::{Position, Url};
+
+use crate::app;
 
 /// An error of a subcommand, shown to the operator as one line.
 pub(crate) type CliError = Box<dyn std::error::Error>;

@@ -1,6 +1,6 @@
 //! The cleaner: deletes stored responses after the response TTL, and idempotency keys after the key
 //! retention. It only frees space. Expiry depends on the database's clock (see
-//! [`crate::idempotency::claim`]), so clients cannot observe whether it has run.
+//! [`order_service::idempotency::claim`]), so clients cannot observe whether it has run.
 //!
 //! It uses small transactions, and on PostgreSQL a background connection, so requests rarely wait
 //! for it.
@@ -8,9 +8,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::db::{Db, DbError, Pool};
-use crate::telemetry::metrics::Metrics;
-use crate::workers;
+use order_service::db::{Db, DbError, Pool};
+use order_service::telemetry::metrics::Metrics;
+use order_service::workers;
 
 mod sweep;
 

@@ -9,12 +9,12 @@ use clap::builder::PossibleValuesParser;
 use connector::erp::webhook::receiver_test::{
     CHANNEL, OrderTemplate, RULES, ReceiverTest, Verdict,
 };
-use order_service::app;
 use order_service::config::Config;
 use order_service::id::TenantId;
 use order_service::store::connection::{self, Destination};
 use url::Url;
 
+use crate::app;
 use crate::cli::{CliError, hint, open_existing, printable, report};
 
 /// The exit code if the test could not be run to its end. A failed rule is 1.

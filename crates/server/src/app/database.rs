@@ -3,9 +3,9 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::config::{Config, DatabaseUrl};
-use crate::db::{self, Db, MigrateError, OpenError};
-use crate::order::backfill;
+use order_service::config::{Config, DatabaseUrl};
+use order_service::db::{self, Db, MigrateError, OpenError};
+use order_service::order::backfill;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -9,20 +9,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use diesel::prelude::*;
-
-use crate::commands::key_expiry::oldest_due;
-use crate::db::schema::tenants;
-use crate::db::{self, Db, DbError, Pool};
-use crate::id::TenantId;
-use crate::issues::{self, IssueCode};
-use crate::order::verdicts;
-use crate::store::connection::outcome::Outcome;
-use crate::store::connection::{self, poll};
-use crate::store::order::{channels, debts};
-use crate::store::shop;
-use crate::telemetry::metrics::Metrics;
-use crate::telemetry::metrics::gauge::{self, Gauge, Sample};
-use crate::{on_db, outbox, workers};
+use order_service::commands::key_expiry::oldest_due;
+use order_service::db::schema::tenants;
+use order_service::db::{self, Db, DbError, Pool};
+use order_service::id::TenantId;
+use order_service::issues::{self, IssueCode};
+use order_service::order::verdicts;
+use order_service::store::connection::outcome::Outcome;
+use order_service::store::connection::{self, poll};
+use order_service::store::order::{channels, debts};
+use order_service::store::shop;
+use order_service::telemetry::metrics::Metrics;
+use order_service::telemetry::metrics::gauge::{self, Gauge, Sample};
+use order_service::{on_db, outbox, workers};
 
 /// How often the gauges are refreshed.
 const INTERVAL: Duration = Duration::from_mins(1);

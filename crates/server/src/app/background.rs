@@ -7,18 +7,17 @@ use std::time::Duration;
 use actix_web::dev::Server;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
+use order_service::commands::Service;
+use order_service::config::Config;
+use order_service::db::Pools;
+use order_service::workers::erp_sync::ErpPoller;
+use order_service::workers::inbox::Inbox;
+use order_service::workers::notify::Notifier;
+use order_service::workers::relay::Relay;
+use order_service::workers::stock_sync::StockSyncer;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::task::{AbortHandle, JoinSet};
-
-use crate::commands::Service;
-use crate::config::Config;
-use crate::db::Pools;
-use crate::workers::erp_sync::ErpPoller;
-use crate::workers::inbox::Inbox;
-use crate::workers::notify::Notifier;
-use crate::workers::relay::Relay;
-use crate::workers::stock_sync::StockSyncer;
 
 /// The minimum time that shutdown allows for recording aborted attempts. An unrecorded attempt has
 /// to wait for its lease to expire, and a mail then needs an operator.

@@ -3,7 +3,6 @@
 use std::io::{Write, stdout};
 use std::path::Path;
 
-use order_service::app;
 use order_service::config::DatabaseUrl;
 use order_service::db::backup::{self, Restore};
 use order_service::db::{self, Db};
@@ -11,6 +10,7 @@ use order_service::store::api_key;
 use order_service::workers::reconcile::restored;
 
 use super::CliError;
+use crate::app;
 
 /// Backs up a SQLite database, which may be in use.
 pub(crate) fn backup(url: &DatabaseUrl, to: &Path) -> Result<(), CliError> {

@@ -3,12 +3,12 @@
 use std::io::{Write, stdout};
 
 use clap::Args;
-use order_service::app::erasure;
 use order_service::config::Config;
 use order_service::id::{OrderId, TenantId};
 use order_service::order::erase::EraseTarget;
 
 use super::{CliError, open_existing};
+use crate::erasure;
 
 #[derive(Args)]
 pub(crate) struct Erase {

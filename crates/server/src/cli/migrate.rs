@@ -4,11 +4,11 @@ use std::io::{self, Write, stdout};
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use order_service::app;
 use order_service::config::{Config, DatabaseUrl, LogFormat};
 use order_service::db::{self, VersionMismatch};
 
 use super::CliError;
+use crate::app;
 
 #[derive(Args)]
 pub(crate) struct Migrate {

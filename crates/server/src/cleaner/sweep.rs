@@ -5,11 +5,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::commands::key_expiry::{self, drop_bodies, forget_keys};
-use crate::db::{Db, DbError, Timestamp};
-use crate::id::TenantId;
-use crate::store::api_key;
-use crate::store::shop::retention as inbox;
+use order_service::commands::key_expiry;
+use order_service::db::{Db, DbError, Timestamp};
+use order_service::id::TenantId;
+use order_service::store::api_key;
+use order_service::store::shop::retention as inbox;
 
 model::token_enum! {
     /// The steps of a sweep. Keys come first, because deleting a key also deletes its response.
@@ -102,8 +102,8 @@ impl Sweep {
             return Ok(None);
         };
         let rows = db.transaction(LOCK_WAIT, |db| match step {
-            SweepStep::Keys => forget_keys(db, &tenant_id, self.now, self.limit),
-            SweepStep::Bodies => drop_bodies(db, &tenant_id, self.now, self.limit),
+            SweepStep::Keys => key_expiry::forget_keys(db, &tenant_id, self.now, self.limit),
+            SweepStep::Bodies => key_expiry::drop_bodies(db, &tenant_id, self.now, self.limit),
             SweepStep::WebhookEvents => inbox::purge(db, &tenant_id, self.now, self.limit),
         })?;
         // A short batch does not end the step: a few locked rows must not postpone all the others.
