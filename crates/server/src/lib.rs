@@ -1,6 +1,26 @@
-//! The program `order-service`.
+//! The program `order-service`: the service of the API, put together with its features.
+//!
+//! This file lists everything that runs. [`app`] opens the database, binds the ports, and keeps these
+//! routes and loops and the relay running until shutdown.
 
 use std::process::ExitCode;
+
+use actix_cors::Cors;
+use actix_web::web::{self, Data, ServiceConfig};
+use order_service::api::{self, AppState};
+use order_service::commands::Service;
+use order_service::config::Config;
+use order_service::db::Pools;
+use order_service::desk;
+use order_service::telemetry::metrics::Metrics;
+use order_service::workers::erp_sync::ErpPoller;
+use order_service::workers::inbox::Inbox;
+use order_service::workers::notify::Notifier;
+use order_service::workers::relay::Relay;
+use order_service::workers::stock_sync::StockSyncer;
+
+use crate::app::background::{Task, task};
+use crate::cleaner::Cleaner;
 
 pub mod app;
 pub mod cleaner;
@@ -9,9 +29,57 @@ pub mod connectors;
 pub mod erasure;
 pub mod gauges;
 
-/// The program. It runs the subcommand that its arguments name, such as `serve`.
+/// Runs the subcommand that the arguments of the process name, such as `serve`.
 #[must_use]
 pub fn main() -> ExitCode {
     connectors::register();
     cli::arguments::main()
+}
+
+/// Mounts every route: the desk under `/desk`, and the API with its documentation.
+fn routes(service: &mut ServiceConfig, cors: Cors) {
+    desk::configure(service);
+
+    // CORS covers only the API. The desk authenticates by cookie, so it must stay same-origin.
+    service.service(web::scope("").wrap(cors).configure(api::configure));
+}
+
+/// The loop of each feature. They run in every process that has a relay.
+fn feature_loops(config: &Config, pools: &Pools, relay: &Relay) -> Vec<Task> {
+    let service = Service::for_workers(config, pools);
+    let checks = ErpPoller::new(config, pools, service.clone()).with_gateways(relay.gateways());
+
+    vec![
+        task(
+            "the inbox",
+            Inbox::new(config, pools, service.clone()).run(),
+        ),
+        task("ERP sync", checks.run()),
+        task("stock sync", StockSyncer::new(config, pools, service).run()),
+        task("the notifier", Notifier::new(config, pools).run()),
+    ]
+}
+
+/// The loops of a process that serves the API.
+fn api_loops(state: &Data<AppState>, metrics: &Data<Metrics>) -> Vec<Task> {
+    let (config, pools) = (&state.config, &state.pools);
+    let metrics = metrics.clone().into_inner();
+
+    let watcher = state.watch.clone().run(pools.reads.clone());
+    let missed_webhooks = app::schedule_missed_polls(state.clone());
+    let mut loops = vec![
+        task("the operation watcher", watcher),
+        task("housekeeping", app::housekeeping(state.clone())),
+        task("the scheduler for missed webhooks", missed_webhooks),
+    ];
+
+    if let Some(interval) = config.cleaner_interval {
+        let cleaner = Cleaner::new(pools.background.clone());
+        loops.push(task("the cleaner", cleaner.run(interval, metrics.clone())));
+    }
+    if config.metrics_bind.is_some() {
+        let reads = pools.for_background().reads;
+        loops.push(task("the collector", gauges::run(reads, metrics)));
+    }
+    loops
 }

@@ -7,14 +7,7 @@ use std::time::Duration;
 use actix_web::dev::Server;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
-use order_service::commands::Service;
-use order_service::config::Config;
-use order_service::db::Pools;
-use order_service::workers::erp_sync::ErpPoller;
-use order_service::workers::inbox::Inbox;
-use order_service::workers::notify::Notifier;
 use order_service::workers::relay::Relay;
-use order_service::workers::stock_sync::StockSyncer;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::task::{AbortHandle, JoinSet};
@@ -24,28 +17,11 @@ use tokio::task::{AbortHandle, JoinSet};
 const MIN_RECORD_WAIT: Duration = Duration::from_secs(1);
 
 /// A named task that runs forever and can be aborted at any point, such as the cleaner.
-pub(super) type Task = (&'static str, LocalBoxFuture<'static, ()>);
+pub(crate) type Task = (&'static str, LocalBoxFuture<'static, ()>);
 
-/// The workers that run wherever a relay does.
-pub(super) fn workers(config: &Config, pools: &Pools, relay: &Relay) -> Vec<Task> {
-    let service = Service::for_workers(config, pools);
-    let poller = ErpPoller::new(config, pools, Arc::clone(&service));
-
-    vec![
-        (
-            "the inbox",
-            Box::pin(Inbox::new(config, pools, Arc::clone(&service)).run()),
-        ),
-        (
-            "ERP sync",
-            Box::pin(poller.with_gateways(relay.gateways()).run()),
-        ),
-        (
-            "stock sync",
-            Box::pin(StockSyncer::new(config, pools, service).run()),
-        ),
-        ("the notifier", Box::pin(Notifier::new(config, pools).run())),
-    ]
+/// Names a loop, for the error with which the process ends if the loop does.
+pub(crate) fn task(name: &'static str, work: impl Future<Output = ()> + 'static) -> Task {
+    (name, work.boxed_local())
 }
 
 /// Runs the tasks until `until` completes. Attempts in flight then have `drain` to finish. Slower

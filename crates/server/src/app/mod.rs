@@ -29,14 +29,10 @@ use order_service::{desk, outbox};
 use smtp::Mailers;
 use tokio::sync::oneshot;
 
-use crate::cleaner::Cleaner;
-use crate::gauges;
-
-mod background;
+pub(crate) mod background;
 mod database;
 mod standalone_relay;
 
-use background::Task;
 pub use database::{migrate, migrate_unless_served, prepare_schema, wait_for_database};
 pub use standalone_relay::StandaloneRelay;
 
@@ -161,7 +157,14 @@ impl App {
         if self.relay.is_none() {
             self.state.missed.write_all(&self.state.pools.writes).await;
         }
-        let tasks = self.background_tasks();
+        let mut tasks = crate::api_loops(&self.state, &self.metrics);
+        if let Some(relay) = &self.relay {
+            tasks.extend(crate::feature_loops(
+                &self.state.config,
+                &self.state.pools,
+                relay,
+            ));
+        }
         let drain = self.state.config.drain;
         let (requests_end, requests_ended) = oneshot::channel::<()>();
         let server = self.server.handle();
@@ -203,37 +206,6 @@ impl App {
             log::warn!(error:%; "cannot store when API keys were last used");
         }
         result
-    }
-
-    fn background_tasks(&self) -> Vec<Task> {
-        let config = &self.state.config;
-        let pools = &self.state.pools;
-        let metrics = || self.metrics.clone().into_inner();
-        let mut tasks: Vec<Task> = vec![
-            (
-                "the operation watcher",
-                Box::pin(self.state.watch.clone().run(pools.reads.clone())),
-            ),
-            ("housekeeping", Box::pin(housekeeping(self.state.clone()))),
-            (
-                "the scheduler for missed webhooks",
-                Box::pin(schedule_missed_polls(self.state.clone())),
-            ),
-        ];
-        if let Some(interval) = config.cleaner_interval {
-            let cleaner = Cleaner::new(pools.background.clone());
-            tasks.push(("the cleaner", Box::pin(cleaner.run(interval, metrics()))));
-        }
-        if self.metrics_server.is_some() {
-            tasks.push((
-                "the collector",
-                Box::pin(gauges::run(pools.for_background().reads, metrics())),
-            ));
-        }
-        if let Some(relay) = &self.relay {
-            tasks.extend(background::workers(config, pools, relay));
-        }
-        tasks
     }
 }
 
@@ -328,7 +300,7 @@ fn mailers(config: &Config) -> Mailers {
 }
 
 /// Once a minute: drops the rate limit state of idle clients, and stores which API keys were used.
-async fn housekeeping(state: web::Data<AppState>) {
+pub(crate) async fn housekeeping(state: web::Data<AppState>) {
     let work = async || {
         state.rate_limit.forget_idle();
         state.sign_ins.forget_idle();
@@ -340,7 +312,7 @@ async fn housekeeping(state: web::Data<AppState>) {
 /// How often polls are scheduled for shops whose webhooks were missed.
 const MISSED_TICK: Duration = Duration::from_secs(1);
 
-async fn schedule_missed_polls(state: web::Data<AppState>) {
+pub(crate) async fn schedule_missed_polls(state: web::Data<AppState>) {
     order_service::workers::every("missed webhooks", MISSED_TICK, async || {
         state.missed.write(&state.pools.writes).await
     })
@@ -384,14 +356,7 @@ fn serve(
             .app_data(identity_provider.clone())
             .wrap(from_fn(limits::limit_response_memory))
             .wrap(from_fn(trace::middleware))
-            .configure(desk::configure)
-            // CORS covers only the API. The desk authenticates by cookie, so it must stay
-            // same-origin.
-            .service(
-                web::scope("")
-                    .wrap(cors(&state.config.cors_origins))
-                    .configure(api::configure),
-            )
+            .configure(|service| crate::routes(service, cors(&state.config.cors_origins)))
     };
     let server = HttpServer::new(app)
         .workers(workers)

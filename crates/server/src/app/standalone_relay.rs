@@ -71,7 +71,7 @@ impl StandaloneRelay {
     /// Runs until SIGTERM or SIGINT, then drains the attempts in flight.
     pub async fn run(self) -> io::Result<()> {
         let drain = self.config.drain;
-        let tasks = background::workers(&self.config, &self.pools, &self.relay);
+        let tasks = crate::feature_loops(&self.config, &self.pools, &self.relay);
         // Another relay must repeat the shop polls that shutdown interrupts. They are rescheduled
         // before the drain as well as after it, because Docker may kill the process in between.
         let reschedule_polls = async || Missed::default().write_all(&self.pools.writes).await;
