@@ -15,7 +15,6 @@ pub mod commands;
 pub mod config;
 pub mod connectors;
 pub mod db;
-pub mod desk;
 pub mod id;
 pub mod idempotency;
 pub mod issues;

@@ -37,8 +37,9 @@ impl Status {
 
 /// The SQL condition for an operation within its key retention. It hides expired operations even
 /// before the retention job deletes them.
-#[diesel::dsl::auto_type]
-pub(crate) fn retained() -> _ {
+#[diesel::dsl::auto_type(no_type_alias)]
+#[must_use]
+pub fn retained() -> _ {
     operations::retain_until
         .is_null()
         .or(operations::retain_until.gt(db::Clock.nullable()))

@@ -113,7 +113,7 @@ pub struct DeadLetterCursor {
 
 /// The predicate of the partial index `operations_unresolved`. A query must repeat the predicate to
 /// use the index.
-pub(crate) const UNRESOLVED: &str = "operations.status = 'unresolved'";
+pub const UNRESOLVED: &str = "operations.status = 'unresolved'";
 
 /// The predicate of the partial index `orders_rejected`: a rejected order that no operator has given
 /// up.

@@ -11,7 +11,6 @@ use order_service::api::{self, AppState};
 use order_service::commands::Service;
 use order_service::config::Config;
 use order_service::db::Pools;
-use order_service::desk;
 use order_service::telemetry::metrics::Metrics;
 use order_service::workers::erp_sync::ErpPoller;
 use order_service::workers::inbox::Inbox;

@@ -21,11 +21,11 @@ use order_service::config::{self, Config, CorsOrigins};
 use order_service::connectors::Gateways;
 use order_service::db::{self, Db, MigrateError, OpenError, Pool, Pools, Usage};
 use order_service::id::TenantId;
+use order_service::outbox;
 use order_service::store::api_key::{self, KeyError, SCOPES, last_use, session};
 use order_service::store::connection::{Connection, Destination, NO_ERP};
 use order_service::telemetry::metrics::{Metrics, PoolConnections, Role};
 use order_service::workers::relay::{self, Relay, ToShop};
-use order_service::{desk, outbox};
 use smtp::Mailers;
 use tokio::sync::oneshot;
 

@@ -1,0 +1,58 @@
+//! The part of the overview that says whether the books are right.
+
+use askama::Template;
+use order_service::db::{Db, DbError};
+use order_service::id::TenantId;
+use order_service::order::verdicts::{self, Checking, VerdictCounts};
+use order_service::store::order::debts::{self, Debts};
+use order_service::store::order_check::Verdict;
+
+use super::badge::{self, Badge, Tone};
+
+/// A tenant's verdicts and debts.
+#[derive(Template)]
+#[template(path = "books.html")]
+pub struct BooksSummary {
+    checking: Checking,
+    counts: VerdictCounts,
+    debts: Vec<Debts>,
+}
+
+impl askama::filters::HtmlSafe for BooksSummary {}
+
+impl BooksSummary {
+    /// Counts and sums a tenant's orders.
+    pub fn read(db: &mut Db, tenant_id: &TenantId) -> Result<BooksSummary, DbError> {
+        Ok(BooksSummary {
+            checking: verdicts::checking(db, tenant_id)?,
+            counts: verdicts::counts(db, tenant_id)?,
+            debts: debts::totals(db, tenant_id)?,
+        })
+    }
+
+    /// Whether checks are running, and have had no result.
+    fn has_no_verdict(&self) -> bool {
+        let counts = self.counts;
+        self.checking == Checking::Running && counts.agrees + counts.differs + counts.accepted == 0
+    }
+
+    fn answer(&self) -> Badge {
+        let VerdictCounts {
+            agrees,
+            differs,
+            accepted,
+            not_checked,
+        } = self.counts;
+        if differs > 0 {
+            Badge(Tone::Bad, "No")
+        } else if self.checking != Checking::Running || agrees + accepted == 0 {
+            Badge(Tone::Neutral, "Unknown")
+        } else if not_checked > 0 {
+            Badge(Tone::Info, "No open difference so far")
+        } else if accepted > 0 {
+            Badge(Tone::Good, "Yes, except as accepted")
+        } else {
+            Badge(Tone::Good, "Yes")
+        }
+    }
+}

@@ -1,0 +1,379 @@
+//! The part of an order's page that shows the shop and the ERP side by side.
+
+use askama::Template;
+use model::comparison::{ComparedLine, Comparison, DifferenceKind, Figure};
+use model::ledger::{Balance, DocumentKind, Ledger};
+use model::money::Currency;
+use order_service::db::{Db, DbError};
+use order_service::id::TenantId;
+use order_service::issues;
+use order_service::order::verdicts::{self, Checking};
+use order_service::store::audit_log::Decision;
+use order_service::store::order::OrderRow;
+use order_service::store::order_check::{Check, STAFF, Verdict};
+use rust_decimal::Decimal;
+
+use super::badge;
+use super::display::DisplayTime;
+
+/// Begins the [name of a payout](model::sale::payout_name).
+const PAYOUT: &str = "refund ";
+
+/// Stands in place of a figure that the ERP does not state.
+const NOT_CHECKED: &str = "not checked";
+
+/// The last check of an order.
+#[derive(Template)]
+#[template(path = "order_check.html")]
+pub struct CheckView {
+    check: Check,
+    checking: Checking,
+    acceptance: Option<Decision>,
+    balance: Balance,
+    currency: Option<Currency>,
+}
+
+impl askama::filters::HtmlSafe for CheckView {}
+
+/// An amount on both sides. A side that has no such figure is a dash.
+struct Row {
+    label: String,
+    shop: String,
+    erp: String,
+    differs: bool,
+    is_result: bool,
+}
+
+/// Who has accepted the differences of a check, and why.
+pub fn acceptance(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+    check: &Check,
+) -> Result<Option<Decision>, DbError> {
+    if check.verdict != Verdict::Accepted {
+        return Ok(None);
+    }
+    issues::acceptance(db, tenant_id, order)
+}
+
+impl CheckView {
+    /// Loads the check of an order.
+    pub fn read(
+        db: &mut Db,
+        tenant_id: &TenantId,
+        order: &OrderRow,
+        ledger: &Ledger,
+    ) -> Result<CheckView, DbError> {
+        let (check, checking) = verdicts::of_order(db, tenant_id, &order.order_id)?;
+        Ok(CheckView {
+            acceptance: acceptance(db, tenant_id, order, &check)?,
+            check,
+            checking,
+            balance: ledger.balance(),
+            currency: Currency::from_code(&order.currency),
+        })
+    }
+
+    /// The invoices, credit notes and payouts that the ERP had at the last check, as entries of the
+    /// history. A check does not store their dates.
+    pub fn bookings(&self) -> Vec<String> {
+        let (Some(comparison), Some(currency)) = (&self.check.comparison, self.currency) else {
+            return Vec::new();
+        };
+        let mut bookings = Vec::new();
+
+        for document in comparison.books.iter().flat_map(|books| &books.documents) {
+            let kind = match document.kind {
+                DocumentKind::Invoice => "Invoice",
+                DocumentKind::CreditNote => "Credit note",
+            };
+            let name = match &document.number {
+                Some(number) => format!("{kind} {number}"),
+                None => kind.to_owned(),
+            };
+            let verb = if document.posted { "issued" } else { "drafted" };
+            let total = currency.format_amount(document.total);
+            bookings.push(format!("{name} {verb}: {total}"));
+        }
+
+        for payment in &comparison.payments {
+            // A payout that is due and not booked yet has the amount zero in the ERP.
+            if payment.name.starts_with(PAYOUT) && !payment.erp.is_zero() {
+                let amount = currency.format_amount(payment.erp);
+                bookings.push(format!(
+                    "{} paid out: {amount}",
+                    label_of_money(&payment.name)
+                ));
+            }
+        }
+
+        bookings
+    }
+
+    fn checked_at(&self) -> Option<DisplayTime> {
+        self.check.checked_at.map(DisplayTime)
+    }
+
+    fn row(&self, label: &str, shop: Option<Decimal>, erp: Option<Decimal>) -> Row {
+        let money = |amount: Option<Decimal>| match amount.zip(self.currency) {
+            Some((amount, currency)) => currency.format_amount(amount),
+            None => "–".to_owned(),
+        };
+        Row {
+            label: label.to_owned(),
+            shop: money(shop),
+            erp: money(erp),
+            differs: false,
+            is_result: false,
+        }
+    }
+
+    fn amounts(&self, comparison: &Comparison) -> Vec<Row> {
+        let books = comparison.books.as_ref();
+        let mut rows = vec![self.row(
+            "Order total",
+            self.balance.total,
+            books.map(|books| books.total),
+        )];
+        if !self.balance.credited().is_zero() {
+            rows.push(self.row("Credited by refunds", Some(-self.balance.credited()), None));
+        }
+        let mut invoiced = Decimal::ZERO;
+        for document in books.iter().flat_map(|books| &books.documents) {
+            let (kind, amount) = match document.kind {
+                DocumentKind::Invoice => ("Invoice", document.total),
+                DocumentKind::CreditNote => ("Credit note", -document.total),
+            };
+            let words = [
+                Some(kind),
+                document.number.as_deref(),
+                (!document.posted).then_some("(draft)"),
+            ];
+            rows.push(self.row(
+                &words.into_iter().flatten().collect::<Vec<_>>().join(" "),
+                None,
+                Some(amount),
+            ));
+            invoiced += amount;
+        }
+        if let Some(rest) = comparison
+            .erp_net_sale
+            .map(|net_sale| net_sale - invoiced)
+            .filter(|rest| !rest.is_zero())
+        {
+            rows.push(self.row(
+                if rest.is_sign_negative() {
+                    "Still to credit"
+                } else {
+                    "Still to invoice"
+                },
+                None,
+                Some(rest),
+            ));
+        }
+        rows.push(Row {
+            differs: has(
+                comparison,
+                &[DifferenceKind::NetSale, DifferenceKind::MissingSale],
+                None,
+            ),
+            is_result: true,
+            ..self.row("Net sale", self.balance.net_sale(), comparison.erp_net_sale)
+        });
+        rows
+    }
+
+    /// The tax of each rate on both sides, and its sum.
+    fn taxes(&self, comparison: &Comparison) -> Vec<Row> {
+        if comparison.shop_tax.is_none() {
+            return Vec::new();
+        }
+
+        let mut rows = Vec::new();
+        for tax in &comparison.taxes {
+            let rate = tax.rate.normalize().to_string();
+            rows.push(Row {
+                differs: has(comparison, &[DifferenceKind::Tax], Some(&rate)),
+                ..self.row(&format!("At {rate} %"), Some(tax.shop), tax.erp)
+            });
+        }
+
+        let mut sum = Row {
+            differs: comparison.has(DifferenceKind::RefundTax),
+            is_result: true,
+            ..self.row("Total tax", comparison.shop_tax, comparison.erp_tax)
+        };
+        if comparison.erp_tax.is_none() {
+            NOT_CHECKED.clone_into(&mut sum.erp);
+        }
+        rows.push(sum);
+
+        rows
+    }
+
+    /// The figures that the verdict covers, or those that it does not: `net sale, tax`.
+    fn figures(comparison: &Comparison, are_covered: bool) -> String {
+        let names: Vec<&str> = Figure::ALL
+            .iter()
+            .filter(|figure| comparison.covers(**figure) == are_covered)
+            .map(|figure| match figure {
+                Figure::NetSale => "net sale",
+                Figure::Tax => "tax",
+                Figure::NetPaid => "net paid",
+                Figure::Goods => "goods",
+            })
+            .collect();
+
+        names.join(", ")
+    }
+
+    fn waits_for_setting(&self) -> bool {
+        let awaited = self.check.invoicing_waits_for.as_deref();
+        awaited.is_some_and(|awaited| awaited != STAFF)
+    }
+
+    /// Net paid on both sides, after the payments and refunds that explain how it has come about.
+    fn payments(&self, comparison: &Comparison) -> Vec<Row> {
+        let mut rows = Vec::new();
+
+        for payment in &comparison.payments {
+            // The comparison states payouts, too, as amounts above zero.
+            let (shop, erp) = if payment.name.starts_with(PAYOUT) {
+                (Decimal::ZERO - payment.shop, Decimal::ZERO - payment.erp)
+            } else {
+                (payment.shop, payment.erp)
+            };
+
+            let mut row = self.row(&label_of_money(&payment.name), Some(shop), Some(erp));
+            if !payment.same_customer {
+                row.label.push_str(" (of another customer)");
+                row.differs = true;
+            }
+            rows.push(row);
+        }
+
+        for missing in &comparison.not_booked_yet {
+            rows.push(Row {
+                erp: "not booked yet".to_owned(),
+                ..self.row(&label_of_money(&missing.name), Some(missing.amount), None)
+            });
+        }
+
+        for booking in &comparison.unassigned {
+            let label = format!("{} (names no order)", booking.number);
+            rows.push(self.row(&label, None, Some(booking.amount)));
+        }
+
+        if comparison.erp_net_paid.is_some() {
+            rows.push(Row {
+                differs: comparison.has(DifferenceKind::NetPaid),
+                is_result: true,
+                ..self.row(
+                    "Net paid",
+                    comparison.shop_net_paid,
+                    comparison.erp_net_paid,
+                )
+            });
+        } else {
+            rows.push(Row {
+                erp: NOT_CHECKED.to_owned(),
+                is_result: true,
+                ..self.row("Net paid", Some(self.balance.net_paid()), None)
+            });
+        }
+
+        rows
+    }
+
+    /// The differences that no row shows.
+    fn remarks(comparison: &Comparison) -> Vec<&'static str> {
+        use DifferenceKind as D;
+        let remark = |kind| match kind {
+            D::MissingSale => Some("The ERP has no sale for this order."),
+            D::ActiveSale => Some("The order is cancelled, and the sale is not."),
+            D::CancelledSale => Some("The sale is cancelled, and the customer has goods."),
+            D::UnprovenCancellation => Some("The sale is cancelled, and the order is not."),
+            D::NotStopped => Some("The order may not ship, and the ERP ships it."),
+            D::NotReleased => Some("The order may ship, and the ERP holds it back."),
+            D::OutstandingReturn => {
+                Some("Goods have come back, and are neither refunded nor sent again.")
+            }
+            D::LostShipment => Some("The ERP no longer has a shipment that it had reported."),
+            D::LostInvoice => Some("The ERP no longer has an invoice that it had posted."),
+            D::Payment => Some("A payment has another amount in the ERP."),
+            D::Payer => Some("Money is booked on another customer than the invoice."),
+            D::RefundTax => Some("The tax of a refund is not what its lines imply."),
+            D::Shortfall | D::Excess | D::NetSale | D::Tax | D::NetPaid => None,
+        };
+
+        let mut remarks: Vec<&str> = comparison
+            .differences
+            .iter()
+            .filter_map(|difference| remark(difference.kind))
+            .collect();
+        remarks.dedup();
+        remarks
+    }
+
+    /// The tables, each with its heading.
+    fn tables(&self, comparison: &Comparison) -> [(&'static str, Vec<Row>); 4] {
+        let goods = |line: &ComparedLine| Row {
+            label: line.name.clone(),
+            shop: quantities(&[(line.ordered, "ordered"), (line.credited, "credited")]),
+            erp: quantities(&[
+                (line.shipped, "shipped"),
+                (line.returned, "returned"),
+                (line.open.unwrap_or_default(), "to ship"),
+            ]),
+            differs: has(
+                comparison,
+                &[
+                    DifferenceKind::Shortfall,
+                    DifferenceKind::Excess,
+                    DifferenceKind::LostShipment,
+                ],
+                Some(&line.name),
+            ),
+            is_result: false,
+        };
+        [
+            ("Money", self.amounts(comparison)),
+            ("Tax", self.taxes(comparison)),
+            ("Payments", self.payments(comparison)),
+            ("Goods", comparison.lines.iter().map(goods).collect()),
+        ]
+    }
+}
+
+/// `Payment pi_1` or `Refund 117`, from the name in a comparison.
+fn label_of_money(name: &str) -> String {
+    if let Some(reference) = name.strip_prefix("reversal ") {
+        return format!("Reversal {reference}");
+    }
+
+    match name.strip_prefix(PAYOUT) {
+        Some(refund_id) => format!("Refund {refund_id}"),
+        None => format!("Payment {name}"),
+    }
+}
+
+fn has(comparison: &Comparison, kinds: &[DifferenceKind], name: Option<&str>) -> bool {
+    comparison
+        .differences
+        .iter()
+        .any(|difference| kinds.contains(&difference.kind) && difference.name.as_deref() == name)
+}
+
+/// One line of text for each quantity that is not zero.
+fn quantities(all: &[(Decimal, &str)]) -> String {
+    let known = all.iter().filter(|(qty, _)| !qty.is_zero());
+    let lines: Vec<String> = known
+        .map(|(qty, what)| format!("{} {what}", qty.normalize()))
+        .collect();
+    if lines.is_empty() {
+        "–".to_owned()
+    } else {
+        lines.join("\n")
+    }
+}

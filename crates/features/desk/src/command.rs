@@ -1,0 +1,162 @@
+//! Submits a form as a command. The command checks its scope and writes the audit log, and the
+//! form's idempotency key gives a double click one effect.
+
+use order_service::commands::resolution::OPERATION_ID;
+use order_service::commands::resolve_issue::{ISSUE_ID, ResolveIssue};
+use order_service::commands::resolve_operation::ResolveOperation;
+use order_service::commands::retry_operation::RetryOperation;
+use order_service::commands::{Command, CommandRequest};
+use order_service::idempotency::key::IdempotencyKey;
+use order_service::idempotency::response::StoredResponse;
+use order_service::problem::{Code, Problem};
+use serde_json::{Map, Value};
+
+use super::request::DeskContext;
+
+/// A JSON object of the non-empty `fields`.
+pub fn object(fields: &[(&str, &str)]) -> Map<String, Value> {
+    let filled = fields.iter().filter(|(_, value)| !value.is_empty());
+    filled
+        .map(|(name, value)| ((*name).to_owned(), Value::from(*value)))
+        .collect()
+}
+
+/// A request with this body, and a path parameter if the command has one.
+pub fn request(parameter: Option<(&str, &str)>, body: Map<String, Value>) -> CommandRequest {
+    CommandRequest {
+        parameters: parameter
+            .into_iter()
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect(),
+        body: Value::Object(body).to_string().into(),
+        ..CommandRequest::default()
+    }
+}
+
+/// Submits a command under `key`. Its rejection is an error too.
+pub async fn submit<C: Command + Clone>(
+    context: &DeskContext,
+    key: &str,
+    request: CommandRequest,
+) -> Result<(), Problem> {
+    let key = IdempotencyKey::from_headers(&[key.as_bytes()])?;
+    let request = CommandRequest {
+        trace_id: context.trace_id(),
+        ..request
+    };
+    let response = context
+        .state
+        .service
+        .submit::<C>(&context.who, &key, request)
+        .await?
+        .into_stored_response()?;
+    match response.rejection() {
+        None => Ok(()),
+        Some(problem) if problem.code == Code::InvalidRequest => {
+            Err(Problem::new(problem.code, violations(&response)))
+        }
+        Some(problem) => Err(problem),
+    }
+}
+
+/// The validation errors of a response, each with the name of its field.
+fn violations(response: &StoredResponse) -> String {
+    let body: Value = serde_json::from_str(&response.body).unwrap_or_default();
+    let describe = |violation: &Value| {
+        let field = violation["pointer"]
+            .as_str()?
+            .rsplit('/')
+            .find(|part| part.parse::<usize>().is_err())?;
+        Some(format!(
+            "Check the field '{field}'. {}",
+            violation["message"].as_str()?
+        ))
+    };
+    body["details"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(describe)
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
+/// Retries an operation, but only if it has needed attention `since` that time. The advice that the
+/// operator saw does not hold after another attempt.
+pub async fn retry(
+    context: &DeskContext,
+    key: &str,
+    operation_id: &str,
+    since: &str,
+) -> Result<(), Problem> {
+    let body = object(&[("reason", context.field("reason")), ("since", since)]);
+    submit::<RetryOperation>(
+        context,
+        key,
+        request(Some((OPERATION_ID, operation_id)), body),
+    )
+    .await
+}
+
+/// Resolves an operation as `delivered` or `abandoned`.
+pub async fn resolve(
+    context: &DeskContext,
+    key: &str,
+    operation_id: &str,
+    outcome: &str,
+) -> Result<(), Problem> {
+    let erp_reference = context.field("erpReference");
+    let reason = context.field("reason");
+    let body = object(&[
+        ("outcome", outcome),
+        ("erpReference", erp_reference),
+        ("reason", reason),
+    ]);
+    submit::<ResolveOperation>(
+        context,
+        key,
+        request(Some((OPERATION_ID, operation_id)), body),
+    )
+    .await
+}
+
+/// Resolves an issue with `again`, `take`, `done`, `accept` or `answer`.
+pub async fn resolve_issue(
+    context: &DeskContext,
+    key: &str,
+    issue_id: &str,
+    outcome: &str,
+) -> Result<(), Problem> {
+    let body = object(&[
+        ("outcome", outcome),
+        ("answer", context.field("answer")),
+        ("reason", context.field("reason")),
+    ]);
+    submit::<ResolveIssue>(context, key, request(Some((ISSUE_ID, issue_id)), body)).await
+}
+
+/// The key of one of a form's several commands.
+pub fn key_for(context: &DeskContext, id: &str) -> String {
+    format!("{}.{id}", context.field("key"))
+}
+
+/// Whether one of a form's several commands was executed or had become unnecessary.
+///
+/// # Errors
+/// If the failure would be the same for the form's other commands.
+pub fn is_done_or_unnecessary(result: Result<(), Problem>) -> Result<bool, Problem> {
+    match result {
+        Ok(()) => Ok(true),
+        // Another operator was first.
+        Err(problem)
+            if matches!(
+                problem.code,
+                Code::OperationNotUnresolved | Code::IssueNotOpen
+            ) =>
+        {
+            Ok(true)
+        }
+        Err(problem) if matches!(problem.status(), 404 | 409) => Ok(false),
+        Err(problem) => Err(problem),
+    }
+}

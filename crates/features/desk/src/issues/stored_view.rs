@@ -1,0 +1,281 @@
+//! Stored issues as the desk shows them: with their order, the changed values and the actions that
+//! can work.
+
+use model::order::diff::{ChangedField, OrderChange};
+use order_service::db::{Db, DbError};
+use order_service::id::{OrderId, TenantId};
+use order_service::issues::{IssueCode, IssueResolution, OrderForm, StoredIssue, Wording};
+use order_service::order::verdicts::{self, Checking};
+
+use crate::display::DisplayTime;
+use crate::layout::Layout;
+use crate::links::{Links, Sites, order_path};
+use crate::queries::{self, Entry};
+
+/// One issue about an order, or about a shop as a whole.
+pub struct StoredIssueView {
+    pub open: StoredIssue,
+    /// The order number, or empty if there is no order.
+    pub number: String,
+    /// The customer's name, or empty.
+    pub customer: String,
+    /// The formatted total, or empty.
+    pub total: String,
+    /// The order's pages elsewhere.
+    pub links: Links,
+    /// Whether the order can be evaluated, or compared with the ERP, again.
+    pub allows_recheck: bool,
+    /// Whether the order's page offers a cancellation.
+    is_cancellable: bool,
+}
+
+/// A link to the form that takes a step of an advice.
+pub struct Button {
+    pub path: String,
+    pub label: &'static str,
+}
+
+/// Builds the views of these issues.
+pub fn read(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    found: Vec<StoredIssue>,
+) -> Result<Vec<StoredIssueView>, DbError> {
+    let ids: Vec<&OrderId> = found
+        .iter()
+        .filter_map(|open| open.order_id.as_ref())
+        .collect();
+    let orders = queries::entries(db, tenant_id, &ids)?;
+    let sites = Sites::read(db, tenant_id)?;
+    let is_checked = verdicts::checking(db, tenant_id)? != Checking::Unsupported;
+    let view = |open: StoredIssue| {
+        let order = open.order_id.as_ref().and_then(|id| orders.get(id));
+        StoredIssueView::new(open, order, &sites, is_checked)
+    };
+    Ok(found.into_iter().map(view).collect())
+}
+
+impl StoredIssueView {
+    fn new(
+        open: StoredIssue,
+        order: Option<&Entry>,
+        sites: &Sites,
+        is_checked: bool,
+    ) -> StoredIssueView {
+        let summary = open.summary.clone();
+        let external_id = open.external_order_id.as_deref();
+        let mut links = match order {
+            Some(order) => sites.links(order, false),
+            None => Links {
+                shop: external_id.and_then(|id| sites.in_shop(&open.channel, id)),
+                erp: None,
+            },
+        };
+        // This link comes from the shop, and a browser would also follow `javascript:`.
+        let reported = summary
+            .link
+            .filter(|link| link.starts_with("https://") || link.starts_with("http://"));
+        links.shop = links.shop.or(reported);
+        let has_shop_order = external_id.is_some() && sites.shop(&open.channel).is_some();
+        let is_of_inbox = has_shop_order && open.issue.code.is_of_inbox();
+        let is_of_connection = open.issue.code == IssueCode::SettingMissing;
+        let number = summary.number.or(order.map(|order| order.number.clone()));
+        StoredIssueView {
+            number: number
+                .or(external_id.map(str::to_owned))
+                .unwrap_or_default(),
+            customer: summary
+                .customer
+                .or(order.map(|order| order.customer.clone()))
+                .unwrap_or_default(),
+            total: summary
+                .amount
+                .or(order.map(|order| order.total.clone()))
+                .unwrap_or_default(),
+            links,
+            allows_recheck: is_of_inbox || is_of_connection || (is_checked && order.is_some()),
+            is_cancellable: order.is_some_and(|order| order.is_cancellable),
+            open,
+        }
+    }
+
+    /// Since when it has needed attention.
+    pub fn since(&self) -> DisplayTime {
+        DisplayTime(self.open.since)
+    }
+
+    /// What the issue is about.
+    pub fn topic(&self) -> &'static str {
+        topic(self.open.issue.code)
+    }
+
+    /// Whether closing it would discard a webhook that is still being retried.
+    pub fn is_being_retried(&self) -> bool {
+        self.open.issue.code.is_retried()
+    }
+
+    /// Whether it is a difference between the shop and the ERP, which can be accepted.
+    pub fn is_difference(&self) -> bool {
+        self.open.issue.code.is_difference()
+    }
+
+    /// Whether it is a question, which has a button for each answer.
+    pub fn is_question(&self) -> bool {
+        self.open.issue.code.is_question()
+    }
+
+    /// Whether it has the button *Done*. A difference has *Accept the difference* instead.
+    pub fn allows_done(&self) -> bool {
+        !self.is_difference() && self.open.objection_to(IssueResolution::Close).is_none()
+    }
+
+    /// Whether closing it would let an underpaid order ship.
+    pub fn is_unpaid(&self) -> bool {
+        let code = self.open.issue.code;
+        matches!(code, IssueCode::PaymentDue | IssueCode::PaymentReversed)
+    }
+
+    /// Whether its details are options of a connection, which mean nothing to a clerk.
+    pub fn is_about_setting(&self) -> bool {
+        self.open.issue.code == IssueCode::SettingMissing
+    }
+
+    /// What is wrong, and what to do. Changed values are left to [`StoredIssueView::changes`].
+    pub fn wording(&self) -> Wording {
+        let issue = &self.open.issue;
+        if issue.params.changes.is_empty() {
+            return issue.wording();
+        }
+
+        issue.clone().value("see the table").wording()
+    }
+
+    /// A button for each form that the issue's advice names, and that the order's page has.
+    pub fn buttons(&self, layout: &Layout) -> Vec<Button> {
+        let Some(order_id) = &self.open.order_id else {
+            return Vec::new();
+        };
+        let may_cancel = layout.may_write && self.is_cancellable;
+
+        let mut buttons = Vec::new();
+        for form in self.open.issue.offered_forms() {
+            let (anchor, label) = match form {
+                OrderForm::FurtherPayment => ("money", "Record a further payment"),
+                OrderForm::ReturnedMoney => ("money", "Record money returned outside the shop"),
+                OrderForm::Reversal => ("reversal", "Record a chargeback or other reversal"),
+                OrderForm::Cancellation if may_cancel => ("cancel", "Cancel the order"),
+                OrderForm::Cancellation => continue,
+            };
+
+            let path = format!("{}#{anchor}", order_path(order_id));
+            buttons.push(Button { path, label });
+        }
+        buttons
+    }
+
+    /// The changed values, each with its label.
+    pub fn changes(&self) -> Vec<(String, &OrderChange)> {
+        let changes = self.open.issue.params.changes.iter();
+        changes.map(|change| (label(change), change)).collect()
+    }
+}
+
+fn label(OrderChange { field, line, .. }: &OrderChange) -> String {
+    let name = match field {
+        ChangedField::Quantity => "Quantity",
+        ChangedField::Price => "Price",
+        ChangedField::Product => "Product",
+        ChangedField::Sku => "SKU",
+        ChangedField::Options => "Options",
+        ChangedField::Total => "Total",
+        ChangedField::ShippingAddress => "Shipping address",
+        ChangedField::BillingAddress => "Billing address",
+        ChangedField::Contact => "Contact",
+        ChangedField::CompanyNumbers => "Company numbers",
+        ChangedField::PickupPoint => "Pickup point",
+        ChangedField::Note => "Customer's note",
+        ChangedField::Hold => "Payment method",
+        ChangedField::CreditNote => "Credit note",
+        ChangedField::Payout => "Payout",
+    };
+    if line.is_empty() {
+        name.to_owned()
+    } else {
+        format!("{name} of {line}")
+    }
+}
+
+/// The heading under which the issues with this code are listed.
+fn topic(code: IssueCode) -> &'static str {
+    use IssueCode as C;
+    match code {
+        C::InternalError | C::ShopKeyRevoked | C::EventUnreadable => {
+            "A message from the shop could not be processed"
+        }
+        C::StaleSnapshot
+        | C::OrderIdReused
+        | C::OrderUnreadable
+        | C::OrderIncomplete
+        | C::ImportRejected => "The shop's order could not be imported",
+        C::UnknownStatus
+        | C::PurchaseDateUnknown
+        | C::PurchaseBackdated
+        | C::DeletedBeforeImport
+        | C::MissingAfterRestore
+        | C::ImportUnconfirmed => "It is unclear whether to import the order",
+        C::OrderChanged | C::ChangeConflict | C::ChangeReverted | C::ChangeRejected => {
+            "A change has not reached the ERP"
+        }
+        C::OrderDeleted
+        | C::OrderReopened
+        | C::ReopenWaiting
+        | C::CancelRejected
+        | C::CancelledAfterShipping
+        | C::CancelledInErp
+        | C::ReopenedInErp => "The shop and the ERP disagree about a cancellation",
+        C::PaymentFailed
+        | C::PaymentAwaitingOrder
+        | C::PaymentAwaitingRefund
+        | C::PaymentMismatch
+        | C::PaymentDue
+        | C::PaymentReversed
+        | C::PaymentInDoubt
+        | C::PaymentNotSent => "A payment needs attention",
+        C::RefundedGoodsOpen
+        | C::RefundedButShipped
+        | C::RefundedExceptGiftCard
+        | C::RefundAwaitingDetails
+        | C::RefundNotSent
+        | C::RefundsUnreadable
+        | C::RefundsHidden
+        | C::RefundMissing
+        | C::RefundDeleted
+        | C::PayoutStopped
+        | C::RefundMayBeReversal
+        | C::RefundNotReturned
+        | C::RefundReturnUnknown
+        | C::PaidNotRefunded => "A refund needs attention",
+        C::SaleMissing | C::NetSaleDiffers | C::TaxDiffers | C::PaymentDiffers => {
+            "The books differ"
+        }
+        C::SettingMissing => "The ERP connection lacks a setting",
+        C::InvoicingIncomplete | C::InvoiceMissing | C::InvoiceNotSent => {
+            "An invoice needs attention"
+        }
+        C::DeliveryDiffers
+        | C::ShipmentMissing
+        | C::ExcessDelivery
+        | C::ShortDelivery
+        | C::RefundedGoodsUnclear
+        | C::GoodsReturned
+        | C::GoodsStopped
+        | C::ParcelNotRecorded => "A delivery needs attention",
+        C::LostInShop => "The shop has lost data",
+        C::ApiKeyNotReceived | C::OrderNotListed => "The shop's orders cannot be fetched",
+        C::CheckoutFieldUnread => "A field of the checkout does not reach the ERP",
+        C::ReportInvalid => "The ERP's report cannot be used",
+        C::StockUnknown | C::StockRejected => "Some stock is not synced",
+        C::PricesWaiting => "Prices wait for approval",
+        C::PricesSkipped => "Some prices are not synced",
+    }
+}

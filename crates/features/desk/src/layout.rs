@@ -1,0 +1,159 @@
+//! The layout shared by all pages: navigation, user, issue count and flash message.
+
+use order_service::db;
+use order_service::id::TenantId;
+use order_service::store::api_key::Principal;
+
+/// The data of the page layout.
+pub struct Layout {
+    /// The hash of the assets, for cache busting.
+    pub assets_version: &'static str,
+    /// The API key's client id, which identifies the operator.
+    pub who: String,
+    /// The tenant id.
+    pub tenant: TenantId,
+    /// Whether the key may retry, resolve, map, pause and record money.
+    pub may_decide: bool,
+    /// Whether the key may cancel orders and correct their addresses.
+    pub may_write: bool,
+    /// The number of issues.
+    pub issue_count: i64,
+    /// The database time.
+    pub now: db::Timestamp,
+    /// The search term.
+    pub q: String,
+    /// The page's URL with its filters. Actions redirect back to it.
+    pub here: String,
+    /// The flash message of the last action.
+    pub notice: Option<&'static str>,
+}
+
+/// Flash messages, by the value of the query parameter `done`.
+const NOTICES: &[(&str, &str)] = &[
+    ("retry", "Retry scheduled. This page updates automatically."),
+    ("resolve", "Resolved, and recorded in the audit log."),
+    (
+        "cancel",
+        "The order is cancelled, or its cancellation is being sent to the ERP.",
+    ),
+    (
+        "recheck",
+        "The order is being checked again. This page updates automatically.",
+    ),
+    (
+        "retries",
+        "Retries scheduled. An issue that fails again will reappear here.",
+    ),
+    ("closed", "Closed, and recorded in the audit log."),
+    (
+        "partly",
+        "Done in part. The remaining issues need a decision of their own.",
+    ),
+    ("nothing", "No open issue was selected."),
+    (
+        "map",
+        "Mapping saved. The orders that waited for it are being resent.",
+    ),
+    ("saved", "Mapping saved."),
+    ("unmap", "Mapping removed."),
+    (
+        "address",
+        "Address saved. The history shows when the ERP has it.",
+    ),
+    ("money", "Recorded. The history shows when the ERP has it."),
+    ("pause", "Paused. It stays so until someone resumes it."),
+    ("resume", "Resumed."),
+];
+
+impl Layout {
+    /// The layout of the page at the URL `here`, with the query parameters `q` and `done`.
+    pub fn new(
+        who: &Principal,
+        here: &str,
+        q: &str,
+        done: &str,
+        now: db::Timestamp,
+        issue_count: i64,
+    ) -> Layout {
+        Layout {
+            assets_version: super::assets::VERSION.as_str(),
+            who: who.client_id.clone(),
+            tenant: who.tenant_id.clone(),
+            may_decide: who.has_scope("operations:manage"),
+            may_write: who.has_scope("orders:write"),
+            issue_count,
+            now,
+            q: q.to_owned(),
+            here: without_done(here),
+            notice: NOTICES
+                .iter()
+                .find(|(name, _)| *name == done)
+                .map(|(_, text)| *text),
+        }
+    }
+
+    /// The number of issues, for display.
+    pub fn issue_count_text(&self) -> String {
+        super::display::capped_count(self.issue_count)
+    }
+
+    /// Whether the page belongs to this section of the navigation.
+    pub fn is_in(&self, part: &str) -> bool {
+        let path = self.here.split('?').next().unwrap_or_default();
+        path == part
+            || (part != "/desk"
+                && path
+                    .strip_prefix(part)
+                    .is_some_and(|rest| rest.starts_with('/')))
+    }
+
+    /// Whether this is a list page other than the first.
+    pub fn is_later_page(&self) -> bool {
+        self.here.contains("after=")
+    }
+}
+
+/// A new idempotency key for a form, so that a double click has one effect.
+pub fn new_key() -> String {
+    format!("desk-{}", uuid::Uuid::new_v4())
+}
+
+/// Removes the parameter `done` from a URL.
+fn without_done(path: &str) -> String {
+    let Some((path, query)) = path.split_once('?') else {
+        return path.to_owned();
+    };
+    let rest: Vec<&str> = query
+        .split('&')
+        .filter(|field| !field.starts_with("done="))
+        .collect();
+    if rest.is_empty() {
+        path.to_owned()
+    } else {
+        format!("{path}?{}", rest.join("&"))
+    }
+}
+
+/// Sets the parameter `done` of a URL, which selects the flash message.
+pub fn with_done(path: &str, done: &str) -> String {
+    let path = without_done(path);
+    let sign = if path.contains('?') { '&' } else { '?' };
+    format!("{path}{sign}done={done}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::with_done;
+
+    #[test]
+    fn filters_survive_an_action() {
+        assert_eq!(
+            with_done("/desk/issues", "retry"),
+            "/desk/issues?done=retry"
+        );
+        assert_eq!(
+            with_done("/desk/issues?cause=a&done=cancel", "retry"),
+            "/desk/issues?cause=a&done=retry"
+        );
+    }
+}

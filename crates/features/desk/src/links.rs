@@ -1,0 +1,94 @@
+//! Links to an order in its shop and in the ERP.
+
+use actix_web::HttpResponse;
+use order_service::connectors;
+use order_service::db::{Db, DbError};
+use order_service::id::{OrderId, TenantId};
+use order_service::problem::{Code, Problem};
+use order_service::store::connection::{self, Destination};
+use order_service::store::order;
+use order_service::store::shop::{self, Shop};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+
+use super::queries::Entry;
+use super::remote;
+use super::request::{DeskContext, redirect};
+
+/// The links of one order.
+#[derive(Clone, Debug, Default)]
+pub struct Links {
+    /// Its page in the shop's admin.
+    pub shop: Option<String>,
+    /// The path that redirects to its page in the ERP.
+    pub erp: Option<String>,
+}
+
+/// What a tenant's links are built from.
+pub struct Sites {
+    shops: Vec<Shop>,
+    erp_has_links: bool,
+}
+
+impl Sites {
+    /// Loads the tenant's shops and the kind of its ERP.
+    pub fn read(db: &mut Db, tenant_id: &TenantId) -> Result<Sites, DbError> {
+        let driver = connection::find(db, tenant_id, Destination::Erp)?
+            .and_then(|erp| connectors::driver(&erp.kind));
+        let erp_has_links = driver.is_some_and(|driver| driver.has_links());
+        Ok(Sites {
+            shops: shop::of_tenant(db, tenant_id)?,
+            erp_has_links,
+        })
+    }
+
+    /// The links of an order. `may_be_in_erp` adds the ERP's even if the order has no number there.
+    pub fn links(&self, order: &Entry, may_be_in_erp: bool) -> Links {
+        let has_page = self.erp_has_links && (may_be_in_erp || order.erp_reference.is_some());
+        Links {
+            shop: order
+                .external_order_id
+                .as_ref()
+                .and_then(|id| self.in_shop(&order.channel, id)),
+            erp: has_page.then(|| format!("{}/erp", order_path(&order.order_id))),
+        }
+    }
+
+    /// The page of a shop's order, if the shop's URL is known.
+    pub fn in_shop(&self, channel: &str, external_order_id: &str) -> Option<String> {
+        let shop = self.shop(channel)?;
+        connectors::shop(&shop.kind)?.order_page(shop.url.as_ref()?, external_order_id)
+    }
+
+    /// The shop of a channel.
+    pub fn shop(&self, channel: &str) -> Option<&Shop> {
+        self.shops.iter().find(|shop| shop.channel == channel)
+    }
+}
+
+/// The path of an order's page at the desk.
+pub fn order_path(order_id: &OrderId) -> String {
+    const RESERVED: &percent_encoding::AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-');
+    format!("/desk/orders/{}", utf8_percent_encode(order_id, RESERVED))
+}
+
+/// `GET /desk/orders/{orderId}/erp`: redirects to the order's page in the ERP. The page's URL has the
+/// ERP's internal id, which is looked up now.
+pub async fn open_in_erp(context: DeskContext) -> Result<HttpResponse, Problem> {
+    let order_id = OrderId::from(context.parameter());
+    let row = context
+        .read(move |db, tenant_id| order::find(db, tenant_id, &order_id))
+        .await?;
+    let row = row.ok_or_else(order::not_found)?;
+    let page =
+        remote::ask_erp(&context, async |gateway| gateway.link(&row.reference).await).await?;
+    let page = page
+        .map_err(|error| Problem::unavailable(format!("The ERP could not be asked: {error}"), 5))?;
+    let missing = || {
+        let detail = format!(
+            "The ERP does not show an order with the reference {} at the moment.",
+            row.reference
+        );
+        Problem::new(Code::OrderNotFound, detail)
+    };
+    Ok(redirect(page.ok_or_else(missing)?.as_str()))
+}

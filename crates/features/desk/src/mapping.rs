@@ -1,0 +1,230 @@
+//! `/desk/mappings`: maps a SKU, a kind of line or a tax rate to a product or tax of the ERP, and
+//! resends everything that waited for it.
+
+use actix_web::HttpResponse;
+use askama::Template;
+use connector::erp::mapping::{Candidate, MAX_CANDIDATES, Mappings, Source};
+use connector::erp::text::attributes;
+use order_service::commands::Command;
+use order_service::commands::set_mapping::SetMapping;
+use order_service::connectors::Gateways;
+use order_service::db::{Db, DbError};
+use order_service::id::TenantId;
+use order_service::issues::dead_letters::{self, DeadLetterCursor};
+use order_service::problem::{Code, Problem};
+use order_service::store::connection::{self, Destination};
+
+use super::command::{self, is_done_or_unnecessary, key_for};
+use super::display::counted;
+use super::issues::dead_letter_view::{self, DeadLetterView};
+use super::layout::{Layout, with_done};
+use super::request::{DeskContext, html, redirect};
+use super::{queries, remote};
+
+/// Issues per query.
+const BATCH_SIZE: i64 = 500;
+
+/// How many of the waiting orders are listed.
+const SHOWN: usize = 20;
+
+#[derive(Template)]
+#[template(path = "mappings.html")]
+struct List {
+    layout: Layout,
+    mappings: Vec<(Source, String)>,
+}
+
+#[derive(Template)]
+#[template(path = "mapping.html")]
+struct Form {
+    layout: Layout,
+    source: Source,
+    /// The name of a line with this SKU or kind, or empty.
+    sold_as: String,
+    /// What the customer chose on that line, such as the size.
+    options: String,
+    current: Option<String>,
+    waiting: Vec<DeadLetterView>,
+    search: String,
+    /// The ERP's products or taxes, or why it could not be asked.
+    candidates: Result<Vec<Candidate>, String>,
+}
+
+impl Form {
+    fn is_tax(&self) -> bool {
+        matches!(self.source, Source::Tax(_))
+    }
+
+    fn has_more(candidates: &[Candidate]) -> bool {
+        candidates.len() >= MAX_CANDIDATES
+    }
+
+    fn shown(&self) -> &[DeadLetterView] {
+        &self.waiting[..self.waiting.len().min(SHOWN)]
+    }
+
+    fn button(&self) -> String {
+        match self
+            .waiting
+            .iter()
+            .filter(|issue| issue.safety.is_safe())
+            .count()
+        {
+            0 => "Save mapping".to_owned(),
+            count => format!("Save and resend {}", counted(count, "order")),
+        }
+    }
+}
+
+/// `GET /desk/mappings`.
+pub async fn list(context: DeskContext) -> Result<HttpResponse, Problem> {
+    let (layout, stored) = context.read_with_layout(stored).await?;
+    let mappings = stored
+        .all()
+        .map(|(source, target)| (source, target.to_owned()))
+        .collect();
+    Ok(html(&List { layout, mappings }))
+}
+
+/// `GET /desk/mappings/edit?source=…`. It searches the ERP for `search`, or else for the name under
+/// which the shop sold the product.
+pub async fn edit(context: DeskContext) -> Result<HttpResponse, Problem> {
+    context.who.require(SetMapping::SPEC.scope)?;
+    let source = source_of(&context)?;
+    let gateways = context.gateways();
+    let wanted = source.clone();
+    let read = context.read_with_layout(move |db, tenant_id| {
+        let waiting = waiting_for(db, tenant_id, &wanted, &gateways)?;
+        let order = waiting
+            .first()
+            .map(|issue| queries::order(db, tenant_id, &issue.order.order_id))
+            .transpose()?;
+        let mut lines = order
+            .flatten()
+            .into_iter()
+            .flat_map(|(_, order)| order.items);
+        let line = lines.find(|line| Source::of_line(line).as_ref() == Some(&wanted));
+        Ok((
+            waiting,
+            line,
+            stored(db, tenant_id)?.get(&wanted).map(str::to_owned),
+        ))
+    });
+    let (layout, (waiting, line, current)) = read.await?;
+    let options = line
+        .as_ref()
+        .and_then(attributes)
+        .unwrap_or_default()
+        .replace('\n', ", ");
+    let sold_as = line.and_then(|line| line.name).unwrap_or_default();
+
+    let typed = context.values("search").next();
+    // A shop appends the variant to the product's name, as in "Mug - blue".
+    let mut search = typed
+        .or_else(|| sold_as.split(" - ").next())
+        .unwrap_or_default()
+        .to_owned();
+    let mut candidates = find_candidates(&context, &source, &search).await?;
+    if typed.is_none() && !search.is_empty() && candidates.as_ref().is_ok_and(Vec::is_empty) {
+        search.clear();
+        candidates = find_candidates(&context, &source, &search).await?;
+    }
+    Ok(html(&Form {
+        layout,
+        source,
+        sold_as,
+        options,
+        current,
+        waiting,
+        search,
+        candidates,
+    }))
+}
+
+async fn find_candidates(
+    context: &DeskContext,
+    source: &Source,
+    search: &str,
+) -> Result<Result<Vec<Candidate>, String>, Problem> {
+    remote::ask_erp(context, async |gateway| {
+        gateway.candidates(source, search).await
+    })
+    .await
+}
+
+/// `POST /desk/mappings`. Without a `target` it removes the mapping. Each waiting message is resent by
+/// a command of its own, so repeating the form completes an interrupted one.
+pub async fn save(context: DeskContext) -> Result<HttpResponse, Problem> {
+    let source = source_of(&context)?;
+    let target = context.field("target");
+    let body = command::object(&[
+        ("source", context.field("source")),
+        ("target", target),
+        ("reason", context.field("reason")),
+    ]);
+    command::submit::<SetMapping>(&context, context.field("key"), command::request(None, body))
+        .await?;
+    if target.is_empty() {
+        return Ok(redirect(&with_done("/desk/mappings", "unmap")));
+    }
+
+    let gateways = context.gateways();
+    let waiting = context
+        .read(move |db, tenant_id| waiting_for(db, tenant_id, &source, &gateways))
+        .await?;
+    if waiting.is_empty() {
+        return Ok(redirect(&with_done("/desk/mappings", "saved")));
+    }
+    let mut is_complete = true;
+    // Oldest first, so that the ERP gets the orders in their sequence.
+    for issue in waiting.iter().rev() {
+        let id = &issue.dead_letter.operation_id;
+        let since = issue.seen_at();
+        is_complete &= issue.safety.is_safe()
+            && is_done_or_unnecessary(
+                command::retry(&context, &key_for(&context, id), id, &since).await,
+            )?;
+    }
+    Ok(redirect(&with_done(
+        "/desk/issues",
+        if is_complete { "map" } else { "partly" },
+    )))
+}
+
+fn source_of(context: &DeskContext) -> Result<Source, Problem> {
+    let unknown = || {
+        Problem::new(
+            Code::InvalidParameter,
+            "Only a SKU, a kind of line or a tax can be mapped.",
+        )
+    };
+    Source::from_text(context.field("source")).ok_or_else(unknown)
+}
+
+fn stored(db: &mut Db, tenant_id: &TenantId) -> Result<Mappings, DbError> {
+    connection::find(db, tenant_id, Destination::Erp)?
+        .map_or(Ok(Mappings::default()), |erp| erp.read_mappings())
+}
+
+/// Every issue whose last attempt lacked this mapping, newest first.
+fn waiting_for(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    source: &Source,
+    gateways: &Gateways,
+) -> Result<Vec<DeadLetterView>, DbError> {
+    let mut waiting = Vec::new();
+    let mut after = None;
+    loop {
+        let mut batch = dead_letters::list(db, tenant_id, after.as_ref(), BATCH_SIZE)?;
+        let Some(last) = batch.last() else {
+            return Ok(waiting);
+        };
+        after = Some(DeadLetterCursor {
+            since: last.since,
+            operation_id: last.operation_id.clone(),
+        });
+        batch.retain(|dead_letter| dead_letter.unmapped.as_ref() == Some(source));
+        waiting.extend(dead_letter_view::read(db, tenant_id, batch, gateways)?);
+    }
+}

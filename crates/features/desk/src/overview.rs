@@ -1,0 +1,243 @@
+//! `/desk`: the overview of issues, the books, connection health, sales channels and delivery times.
+
+use std::collections::BTreeMap;
+
+use actix_web::HttpResponse;
+use askama::Template;
+use chrono::{DurationRound, TimeDelta};
+use order_service::db::{self, Db, DbError};
+use order_service::id::TenantId;
+use order_service::issues::health::{self, ConnectionId, Health, HealthState};
+use order_service::issues::{self, Tally};
+use order_service::problem::Problem;
+use order_service::store::connection::Destination;
+use order_service::store::order::channels;
+
+use super::books::BooksSummary;
+use super::chart::{Column, Histogram, axis_top, columns};
+use super::display::{DisplayTime, MAX_COUNT, capped_count, span};
+use super::layout::Layout;
+use super::queries;
+use super::request::{DeskContext, html};
+
+/// The maximum number of channels that are queried.
+const MAX_CHANNELS: usize = 50;
+
+/// How many hours the charts cover.
+const HOURS: usize = 24;
+
+/// The maximum number of channels that are shown.
+const CHANNELS: usize = 12;
+
+/// A channel is silent if it has had no orders for a period in which it had at least this many a
+/// week ago.
+const MISSED: i64 = 3;
+
+#[derive(Template)]
+#[template(path = "overview.html")]
+struct Page {
+    layout: Layout,
+    sentence: String,
+    books: BooksSummary,
+    /// The connections that are in use.
+    connections: Vec<Health>,
+    /// The age of the oldest issue.
+    oldest: Option<String>,
+    /// The number of messages that wait for the ERP.
+    backlog: i64,
+    median_delivery_time: Option<String>,
+    /// The orders of all channels.
+    total: Series,
+    /// The count at the top of their chart.
+    top: i64,
+    channels: Vec<Channel>,
+    /// The axis labels, one every six hours.
+    axis: Vec<DisplayTime>,
+    waiting: Histogram,
+    delivery_times: Histogram,
+}
+
+/// Orders by hour.
+struct Series {
+    columns: Vec<Column>,
+    /// The counts as text, for screen readers.
+    figures: String,
+    orders: i64,
+}
+
+impl Series {
+    /// `max` is the count at the chart's full height.
+    fn new(counts: &[i64], max: i64) -> Series {
+        let figures = counts
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(", ");
+        Series {
+            columns: columns(counts, max),
+            figures,
+            orders: counts.iter().sum(),
+        }
+    }
+}
+
+/// The recent orders of a sales channel.
+struct Channel {
+    name: String,
+    series: Series,
+    last: Option<DisplayTime>,
+    silent_for: Option<String>,
+}
+
+/// The query results for the page.
+struct OverviewData {
+    tally: Tally,
+    books: BooksSummary,
+    connections: Vec<Health>,
+    /// The orders of all channels, by hour.
+    hourly: Vec<i64>,
+    channels: Vec<Channel>,
+    waiting: Vec<db::Timestamp>,
+    delivery_times: Vec<TimeDelta>,
+}
+
+/// `GET /desk`.
+pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
+    let (layout, mut found) = context.read_with_layout(read).await?;
+    let now = layout.now;
+    found
+        .connections
+        .retain(|connection| connection.state != HealthState::NotUsed);
+    found.delivery_times.sort_unstable();
+    let erp = found
+        .connections
+        .iter()
+        .find(|connection| connection.id == ConnectionId::Outgoing(Destination::Erp));
+    let top = axis_top(found.hourly.iter().copied().max().unwrap_or_default());
+    Ok(html(&Page {
+        sentence: sentence(found.tally.count, &found.connections),
+        books: found.books,
+        backlog: erp.and_then(|erp| erp.backlog).unwrap_or_default(),
+        connections: found.connections,
+        oldest: found.tally.oldest.map(|oldest| span(now - oldest)),
+        median_delivery_time: found
+            .delivery_times
+            .get(found.delivery_times.len() / 2)
+            .copied()
+            .map(span),
+        total: Series::new(&found.hourly, top),
+        top,
+        channels: found.channels,
+        axis: hours(now).step_by(6).map(DisplayTime).collect(),
+        waiting: Histogram::of(
+            "Pending messages, by age",
+            found.waiting.into_iter().map(|since| now - since),
+        ),
+        delivery_times: Histogram::of(
+            "Delivery time to the ERP, last 24 hours",
+            found.delivery_times.into_iter(),
+        ),
+        layout,
+    }))
+}
+
+fn sentence(issues: i64, connections: &[Health]) -> String {
+    let any =
+        |is: fn(HealthState) -> bool| connections.iter().any(|connection| is(connection.state));
+    let connection = match (
+        any(HealthState::is_down),
+        any(|state| state == HealthState::Paused),
+    ) {
+        (true, _) => Some("connection is down"),
+        (false, true) => Some("connection is paused"),
+        (false, false) => None,
+    };
+    let issues = match issues {
+        0 => {
+            return connection.map_or("Nothing needs attention".to_owned(), |connection| {
+                format!("A {connection}")
+            });
+        }
+        1 => "1 issue needs attention".to_owned(),
+        count => format!("{} issues need attention", capped_count(count)),
+    };
+    connection.map_or(issues.clone(), |connection| {
+        format!("{issues}, and a {connection}")
+    })
+}
+
+fn read(db: &mut Db, tenant_id: &TenantId) -> Result<OverviewData, DbError> {
+    let now = db.now()?;
+    let counts = hourly_counts(db, tenant_id, now)?;
+    Ok(OverviewData {
+        tally: issues::tally(db, tenant_id, MAX_COUNT)?,
+        books: BooksSummary::read(db, tenant_id)?,
+        connections: health::of_tenant(db, tenant_id)?,
+        hourly: (0..HOURS)
+            .map(|hour| counts.values().map(|counts| counts[hour]).sum())
+            .collect(),
+        channels: channels(db, tenant_id, counts, now)?,
+        waiting: queries::waiting(db, tenant_id)?,
+        delivery_times: queries::delivery_times(db, tenant_id, now - TimeDelta::days(1))?,
+    })
+}
+
+/// The start of each hour of the charts. The current hour is their last.
+fn hours(now: db::Timestamp) -> impl Iterator<Item = db::Timestamp> {
+    let first = now.duration_trunc(TimeDelta::hours(1)).unwrap_or(now) - TimeDelta::days(1)
+        + TimeDelta::hours(1);
+    (0..)
+        .map(move |hour| first + TimeDelta::hours(hour))
+        .take(HOURS)
+}
+
+/// The orders of each channel, by hour.
+type Counts = BTreeMap<String, [i64; HOURS]>;
+
+fn hourly_counts(db: &mut Db, tenant_id: &TenantId, now: db::Timestamp) -> Result<Counts, DbError> {
+    let hours: Vec<String> = hours(now)
+        .map(|hour| hour.format("%Y-%m-%d %H").to_string())
+        .collect();
+    let mut counts = Counts::new();
+    for found in queries::hours(db, tenant_id, now - TimeDelta::days(1))? {
+        if let Some(at) = hours.iter().position(|hour| *hour == found.begins) {
+            counts.entry(found.channel).or_default()[at] += found.orders;
+        }
+    }
+    Ok(counts)
+}
+
+/// The channels with orders in the last week. Silent channels come first.
+fn channels(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    counts: Counts,
+    now: db::Timestamp,
+) -> Result<Vec<Channel>, DbError> {
+    // Clients can create any number of channels, and each costs two queries.
+    let mut busiest = Vec::from_iter(counts);
+    busiest.sort_by_key(|(_, counts)| -counts.iter().sum::<i64>());
+    let mut counts: BTreeMap<_, _> = busiest.into_iter().take(MAX_CHANNELS).collect();
+    for channel in channels::list(db, tenant_id, MAX_CHANNELS)? {
+        counts.entry(channel).or_default();
+    }
+    let most = counts.values().flatten().copied().max().unwrap_or_default();
+    let mut channels = Vec::new();
+    for (name, counts) in counts {
+        let last = channels::last_order(db, tenant_id, &name)?;
+        let Some(last) = last.filter(|last| now - *last < TimeDelta::days(8)) else {
+            continue;
+        };
+        let week = TimeDelta::days(7);
+        let is_silent = queries::sold(db, tenant_id, &name, last - week, now - week, MISSED)?;
+        channels.push(Channel {
+            series: Series::new(&counts, most),
+            last: Some(DisplayTime(last)),
+            silent_for: is_silent.then(|| span(now - last)),
+            name,
+        });
+    }
+    channels.sort_by_key(|channel| (channel.silent_for.is_none(), -channel.series.orders));
+    channels.truncate(CHANNELS);
+    Ok(channels)
+}

@@ -1,0 +1,443 @@
+//! Queries that only the desk uses. Each is indexed and bounded, so a page costs the same with a
+//! million orders.
+
+use std::collections::{HashMap, HashSet};
+
+use chrono::TimeDelta;
+use diesel::dsl::sql;
+use diesel::prelude::*;
+use diesel::sql_types::{BigInt, Bool, Text, Timestamp};
+use model::money::Currency;
+use model::order::Order;
+use order_service::db::schema::{audit_log, issues, operations, orders, outbox};
+use order_service::db::{self, Cursor, Db, DbError, Unprepared};
+use order_service::id::{OrderId, TenantId};
+use order_service::issues::IssueCode;
+use order_service::issues::dead_letters::UNRESOLVED;
+use order_service::order::ledger;
+use order_service::outbox::{Kind, State};
+use order_service::store::audit_log::Decision;
+use order_service::store::order::excerpt::excerpt;
+use order_service::store::order::{self, Fulfilment, OrderRow, Status, StoredFulfilment};
+use order_service::{after_cursor, on_db};
+use rust_decimal::Decimal;
+
+use super::badge::{Attention, Badges};
+use super::display::DisplayTime;
+
+/// An order as shown in a list.
+#[derive(Clone, Debug)]
+pub struct Entry {
+    pub order_id: OrderId,
+    /// The shop's order number, else the shop's id, else our id.
+    pub number: String,
+    /// The shop's id.
+    pub external_order_id: Option<String>,
+    /// The customer's display name.
+    pub customer: String,
+    /// The sales channel, or empty.
+    pub channel: String,
+    pub status: Status,
+    /// Whether the ERP rejected it and no operator has decided yet.
+    pub is_undecided: bool,
+    /// Whether it is active and nothing has shipped, so that its page offers a cancellation.
+    pub is_cancellable: bool,
+    pub erp_reference: Option<String>,
+    /// The formatted gross total, or empty if the shop sent none.
+    pub total: String,
+    /// The gross total as a number, with at least the decimals of its currency.
+    pub gross: Option<Decimal>,
+    pub currency: String,
+    pub created_at: db::Timestamp,
+}
+
+impl Entry {
+    /// When the order was created.
+    pub fn created(&self) -> DisplayTime {
+        DisplayTime(self.created_at)
+    }
+}
+
+#[derive(Queryable)]
+struct Row {
+    order_id: OrderId,
+    channel: String,
+    status: Status,
+    erp_reference: Option<String>,
+    /// An [`excerpt`].
+    document: String,
+    created_at: db::Timestamp,
+    given_up_at: Option<db::Timestamp>,
+    #[diesel(deserialize_as = StoredFulfilment)]
+    fulfilment: Fulfilment,
+}
+
+impl Row {
+    fn entry(self) -> Result<Entry, DbError> {
+        let order: Order = order::read(&self.document)?;
+        let names = [&order.external_order_number, &order.external_order_id];
+        let is_active = match self.status {
+            Status::Accepted | Status::Confirmed => true,
+            Status::Rejected => self.given_up_at.is_none(),
+            Status::Cancelling | Status::Cancelled => false,
+        };
+        Ok(Entry {
+            external_order_id: order.external_order_id.clone(),
+            number: names
+                .into_iter()
+                .flatten()
+                .next()
+                .map_or(self.order_id.as_str(), String::as_str)
+                .to_owned(),
+            customer: customer(&order),
+            total: order
+                .gross()
+                .zip(Currency::from_code(&order.currency))
+                .map_or_else(String::new, |(gross, currency)| {
+                    currency.format_amount(gross)
+                }),
+            gross: order.gross().map(|mut gross| {
+                gross.rescale(gross.scale().max(order.minor_digits()));
+                gross
+            }),
+            currency: order.currency.clone(),
+            order_id: self.order_id,
+            channel: self.channel,
+            status: self.status,
+            is_undecided: self.status == Status::Rejected && self.given_up_at.is_none(),
+            is_cancellable: is_active && self.fulfilment == Fulfilment::Open,
+            erp_reference: self.erp_reference,
+            created_at: self.created_at,
+        })
+    }
+}
+
+/// The customer's display name: the company, else the name, the email address, or the shop's id.
+pub fn customer(order: &Order) -> String {
+    let known = order.customer.as_ref().and_then(|customer| {
+        let firm = customer
+            .business
+            .as_ref()
+            .and_then(|business| business.name.clone());
+        let names: Vec<&str> = [&customer.first_name, &customer.last_name]
+            .into_iter()
+            .flatten()
+            .map(String::as_str)
+            .collect();
+        let split = (!names.is_empty()).then(|| names.join(" "));
+        firm.or_else(|| customer.name.clone())
+            .or(split)
+            .or_else(|| customer.email.clone())
+    });
+    known
+        .or_else(|| order.customer_id.clone())
+        .unwrap_or_default()
+}
+
+/// Loads these orders, keyed by id.
+pub fn entries(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    ids: &[&OrderId],
+) -> Result<HashMap<OrderId, Entry>, DbError> {
+    let excerpt = excerpt(db);
+    let rows: Vec<Row> = on_db!(db, conn => Unprepared(orders::table
+        .filter(orders::tenant_id.eq(tenant_id))
+        .filter(orders::order_id.eq_any(ids))
+        .select((
+            orders::order_id,
+            orders::channel,
+            orders::status,
+            orders::erp_reference,
+            excerpt,
+            orders::created_at,
+            orders::given_up_at,
+            orders::fulfilment,
+        )))
+        .load(conn))?;
+    rows.into_iter()
+        .map(|row| Ok((row.order_id.clone(), row.entry()?)))
+        .collect()
+}
+
+/// Loads these orders in the order of `ids`.
+pub fn listed(db: &mut Db, tenant_id: &TenantId, ids: &[OrderId]) -> Result<Vec<Entry>, DbError> {
+    let names: Vec<&OrderId> = ids.iter().collect();
+    let mut found = entries(db, tenant_id, &names)?;
+    Ok(ids.iter().filter_map(|id| found.remove(id)).collect())
+}
+
+/// Those of the orders that have an open issue, each with what the issue is about.
+pub fn needing_attention(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    orders: &[Entry],
+) -> Result<HashMap<OrderId, Attention>, DbError> {
+    let ids: Vec<&OrderId> = orders.iter().map(|order| &order.order_id).collect();
+    let unresolved: Vec<Option<OrderId>> = on_db!(&mut *db, conn => Unprepared(operations::table
+        .filter(operations::tenant_id.eq(tenant_id))
+        .filter(operations::order_id.eq_any(&ids))
+        .filter(sql::<Bool>(UNRESOLVED))
+        .select(operations::order_id))
+        .load(conn))?;
+    // Our own id stands in for a missing external one.
+    let key = |order: &Entry| {
+        (
+            order.channel.clone(),
+            order
+                .external_order_id
+                .clone()
+                .or(Some(order.order_id.to_string())),
+        )
+    };
+    let (channels, external_ids): (HashSet<_>, Vec<_>) = orders.iter().map(key).unzip();
+    let of_shops: Vec<((String, Option<String>), String)> = on_db!(db, conn => Unprepared(issues::table
+        .filter(issues::tenant_id.eq(tenant_id))
+        .filter(issues::channel.eq_any(&channels))
+        .filter(issues::external_order_id.eq_any(&external_ids))
+        .filter(sql::<Bool>("issues.state = 'open'"))
+        .select(((issues::channel, issues::external_order_id), issues::code)))
+        .load(conn))?;
+
+    let disputes = [IssueCode::PaymentInDoubt, IssueCode::PaymentReversed].map(IssueCode::as_str);
+    let mut found = HashMap::new();
+    for order in orders {
+        let its_key = key(order);
+        let codes: Vec<&str> = of_shops
+            .iter()
+            .filter(|(about, _)| *about == its_key)
+            .map(|(_, code)| code.as_str())
+            .collect();
+        let has_dead_letter = unresolved.iter().flatten().any(|id| *id == order.order_id);
+
+        if codes.iter().any(|code| disputes.contains(code)) {
+            found.insert(order.order_id.clone(), Attention::Dispute);
+        } else if order.is_undecided || has_dead_letter || !codes.is_empty() {
+            found.insert(order.order_id.clone(), Attention::OtherIssue);
+        }
+    }
+    Ok(found)
+}
+
+/// An outbox message, without its content.
+#[derive(Debug, Queryable)]
+pub struct MessageSummary {
+    pub message_id: String,
+    pub operation_id: String,
+    pub kind: Kind,
+    pub state: State,
+    pub created_at: db::Timestamp,
+}
+
+/// The messages that these operations have queued.
+pub fn messages(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    operation_ids: &[&str],
+) -> Result<Vec<MessageSummary>, DbError> {
+    Ok(on_db!(db, conn => Unprepared(outbox::table
+        .filter(outbox::tenant_id.eq(tenant_id))
+        .filter(outbox::operation_id.eq_any(operation_ids))
+        .filter(outbox::kind.eq_any(Kind::known()))
+        .select((outbox::message_id, outbox::operation_id, outbox::kind, outbox::state, outbox::created_at)))
+        .load(conn))?)
+}
+
+/// Adds its badges to each order of a page. Only the ledger knows what its refunds mean, and what
+/// was booked by hand, so this takes up to three queries for each.
+pub fn with_badges(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    orders: Vec<Entry>,
+) -> Result<Vec<(Entry, Badges)>, DbError> {
+    let attention = needing_attention(db, tenant_id, &orders)?;
+
+    let mut rows = Vec::new();
+    for entry in orders {
+        if let Some(row) = order::find(db, tenant_id, &entry.order_id)? {
+            let ledger = ledger::load_without_goods(db, tenant_id, &row)?;
+            let badges = Badges::of(&ledger, attention.get(&entry.order_id).copied());
+            rows.push((entry, badges));
+        }
+    }
+    Ok(rows)
+}
+
+/// Loads an order with its lines.
+pub fn order(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Option<(OrderRow, Order)>, DbError> {
+    order::find(db, tenant_id, order_id)?
+        .map(|row| order::whole(db, tenant_id, &row).map(|order| (row, order)))
+        .transpose()
+}
+
+/// The id of an operation's order.
+pub fn order_of_operation(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    operation_id: &str,
+) -> Result<Option<OrderId>, DbError> {
+    let row = operations::table
+        .find((tenant_id, operation_id))
+        .select(operations::order_id);
+    Ok(on_db!(db, conn => row.first::<Option<OrderId>>(conn).optional())?.flatten())
+}
+
+/// What these issues are about, by issue id: the channel, and the shop's id of the order.
+pub fn shop_orders(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    issue_ids: &[&str],
+) -> Result<HashMap<String, String>, DbError> {
+    let rows: Vec<(String, String, Option<String>)> = on_db!(db, conn => Unprepared(issues::table
+        .filter(issues::tenant_id.eq(tenant_id))
+        .filter(issues::issue_id.eq_any(issue_ids))
+        .select((issues::issue_id, issues::channel, issues::external_order_id)))
+        .load(conn))?;
+    let name = |channel, order: Option<String>| match order {
+        Some(order) => format!("{order} of {channel}"),
+        None => channel,
+    };
+    Ok(rows
+        .into_iter()
+        .map(|(id, channel, order)| (id, name(channel, order)))
+        .collect())
+}
+
+/// A decision and its order id. If the operation has been deleted, the id is the decision's target.
+pub type Decided = (Decision, String);
+
+/// Up to `limit` decisions of the tenant, newest first.
+pub fn decisions(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    after: Option<&Cursor>,
+    limit: i64,
+) -> Result<Vec<Decided>, DbError> {
+    let target = operations::tenant_id
+        .eq(audit_log::tenant_id)
+        .and(operations::operation_id.eq(audit_log::target_operation_id));
+    let found: Vec<(Decision, Option<String>, String)> = on_db!(db, conn => {
+        let mut rows = audit_log::table
+            .left_join(operations::table.on(target))
+            .filter(audit_log::tenant_id.eq(tenant_id))
+            .select((Decision::as_select(), operations::order_id.nullable(), audit_log::target_operation_id))
+            .into_boxed();
+        after_cursor!(rows, after, (audit_log::created_at, audit_log::operation_id));
+        rows.order((audit_log::created_at.desc(), audit_log::operation_id.desc())).limit(limit).load(conn)
+    })?;
+    Ok(found
+        .into_iter()
+        .map(|(decision, order_id, target)| (decision, order_id.unwrap_or(target)))
+        .collect())
+}
+
+/// The orders of one channel in one hour.
+#[derive(Debug, QueryableByName)]
+pub struct Hour {
+    #[diesel(sql_type = Text)]
+    pub channel: String,
+    /// The hour in UTC, as `2026-12-17 09`.
+    #[diesel(sql_type = Text)]
+    pub begins: String,
+    #[diesel(sql_type = BigInt)]
+    pub orders: i64,
+}
+
+/// Order counts since a time, by channel and hour. Only the 10,000 largest are returned, because
+/// clients can create any number of channels.
+pub fn hours(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    since: db::Timestamp,
+) -> Result<Vec<Hour>, DbError> {
+    // Without the hint, SQLite would scan the whole index by channel.
+    let (hour, index) = match db {
+        Db::Postgres(_) | Db::Citus(_) => ("to_char(created_at, 'YYYY-MM-DD HH24')", ""),
+        Db::Sqlite(_) => (
+            "strftime('%Y-%m-%d %H', created_at)",
+            "INDEXED BY orders_by_time",
+        ),
+    };
+    let text = format!(
+        "SELECT channel, {hour} AS begins, count(*) AS orders FROM orders {index} WHERE tenant_id = "
+    );
+    let found = match db {
+        Db::Postgres(postgres) | Db::Citus(postgres) => diesel::sql_query(
+            text + "$1 AND created_at >= $2 GROUP BY 1, 2 ORDER BY 3 DESC LIMIT 10000",
+        )
+        .bind::<Text, _>(tenant_id)
+        .bind::<Timestamp, _>(since)
+        .load(postgres.connection()),
+        Db::Sqlite(conn) => diesel::sql_query(
+            text + "? AND created_at >= ? GROUP BY 1, 2 ORDER BY 3 DESC LIMIT 10000",
+        )
+        .bind::<Text, _>(tenant_id)
+        .bind::<Timestamp, _>(since)
+        .load(conn),
+    };
+    Ok(found?)
+}
+
+/// Whether a channel had at least `least` orders in a period.
+pub fn sold(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    channel: &str,
+    from: db::Timestamp,
+    to: db::Timestamp,
+    least: i64,
+) -> Result<bool, DbError> {
+    let found: Option<String> = on_db!(db, conn => orders::table
+        .filter(orders::tenant_id.eq(tenant_id))
+        .filter(orders::channel.eq(channel))
+        .filter(orders::created_at.gt(from))
+        .filter(orders::created_at.le(to))
+        .order(orders::created_at)
+        .select(orders::order_id)
+        .offset(least - 1)
+        .first(conn)
+        .optional())?;
+    Ok(found.is_some())
+}
+
+/// The maximum number of rows behind a chart.
+const SAMPLE: i64 = 2_000;
+
+/// How long the newest orders took from creation to delivery.
+pub fn delivery_times(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    since: db::Timestamp,
+) -> Result<Vec<TimeDelta>, DbError> {
+    let found: Vec<(db::Timestamp, Option<db::Timestamp>)> = on_db!(db, conn => operations::table
+        .filter(operations::tenant_id.eq(tenant_id))
+        .filter(operations::created_at.ge(since))
+        .filter(operations::command.eq("orders.create"))
+        .filter(operations::status.eq("succeeded"))
+        .order((operations::created_at.desc(), operations::operation_id.desc()))
+        .select((operations::created_at, operations::completed_at))
+        .limit(SAMPLE)
+        .load(conn))?;
+    Ok(found
+        .into_iter()
+        .filter_map(|(begun, ended)| Some(ended? - begun))
+        .collect())
+}
+
+/// The creation times of pending messages; a sample if there are many.
+pub fn waiting(db: &mut Db, tenant_id: &TenantId) -> Result<Vec<db::Timestamp>, DbError> {
+    let found = on_db!(db, conn => outbox::table
+        .filter(outbox::tenant_id.eq(tenant_id))
+        // The predicate and sort order must match the index `outbox_by_due`. Otherwise another
+        // tenant's backlog makes PostgreSQL scan the whole table.
+        .filter(sql::<Bool>("outbox.state IN ('waiting', 'leased')"))
+        .order((outbox::destination, outbox::state, outbox::next_attempt_at))
+        .select(outbox::created_at)
+        .limit(SAMPLE)
+        .load(conn));
+    Ok(found?)
+}

@@ -1,0 +1,355 @@
+//! An order's history, told as a story.
+//!
+//! The API lists every attempt. The desk shows one entry for each message, because a clerk wants to
+//! know whether the ERP has the payment, and not that it took three attempts.
+
+use connector::erp::MessageType;
+use model::money::Currency;
+use order_service::db;
+use order_service::order::history::{EventData, HistoryEvent};
+use order_service::outbox::{Kind, State};
+use order_service::problem::Code;
+use order_service::store::connection::outcome::Outcome;
+
+use super::display::{DisplayTime, capitalized, command, decision, receiver, sentence, subject};
+use super::queries::MessageSummary;
+
+/// An entry of the timeline.
+pub struct Line {
+    /// When it happened.
+    pub at: DisplayTime,
+    /// A short description.
+    pub title: String,
+    /// The client id, or empty for the service itself.
+    pub by: String,
+    /// The result or the reason.
+    pub detail: String,
+    pub mark: Mark,
+    /// The outbox message that the entry is about.
+    pub message_id: Option<String>,
+}
+
+/// How an entry stands out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mark {
+    Plain,
+    /// An operator's decision.
+    Decided,
+    /// An attempt has failed, and the service is trying again.
+    Retrying,
+    /// A failure that nothing has made up for.
+    Failed,
+}
+
+impl Line {
+    /// Its CSS class.
+    pub fn class(&self) -> &'static str {
+        match self.mark {
+            Mark::Plain => "plain",
+            Mark::Decided => "decided",
+            Mark::Retrying => "retrying",
+            Mark::Failed => "failed",
+        }
+    }
+}
+
+/// The commands with which the service only queues a message. That message has its own entry.
+const QUEUEING_COMMANDS: [&str; 2] = ["orders.settle", "orders.announce_rejection"];
+
+/// The clients that are parts of the service, and mean nothing to a clerk.
+const OWN_CLIENTS: [&str; 2] = ["erp/poll", order_service::workers::reconcile::CLIENT_ID];
+
+/// Errors that an operation gets after its command was accepted. The attempt, cancellation or
+/// decision that caused them has its own entry.
+const LATER: &[Code] = &[
+    Code::RejectedByErp,
+    Code::RejectedByMailServer,
+    Code::Abandoned,
+    Code::OrderWithdrawn,
+];
+
+/// When the order reached the ERP, if that is still in the history.
+pub fn arrival(events: &[HistoryEvent]) -> Option<db::Timestamp> {
+    events.iter().rev().find_map(|event| match &event.data {
+        EventData::Attempt {
+            kind,
+            outcome: Some(Outcome::Delivered | Outcome::AlreadyThere),
+            ended_at,
+            ..
+        } if kind.is_export() => *ended_at,
+        EventData::Decision(decision) if decision.erp_reference.is_some() => Some(event.at),
+        _ => None,
+    })
+}
+
+/// Formats the events, oldest first. `messages` are those of the events' operations.
+pub fn lines(events: &[HistoryEvent], messages: &[MessageSummary]) -> Vec<Line> {
+    let mut lines = Vec::new();
+
+    for (index, event) in events.iter().enumerate() {
+        if matches!(event.data, EventData::Attempt { .. }) {
+            lines.extend(line_of_message(event, &events[index + 1..], messages));
+        } else {
+            lines.extend(line(event.clone()));
+        }
+    }
+
+    for message in messages {
+        if message.state == State::Waiting && !has_attempt(message, events) {
+            lines.push(line_of_unsent_message(message));
+        }
+    }
+
+    // The sort is stable, so a command stays ahead of the message that it has queued.
+    lines.sort_by_key(|line| line.at.0);
+
+    for line in &mut lines {
+        if OWN_CLIENTS.contains(&line.by.as_str()) {
+            line.by.clear();
+        }
+    }
+    lines
+}
+
+fn has_attempt(message: &MessageSummary, events: &[HistoryEvent]) -> bool {
+    events.iter().any(|event| {
+        event.operation_id == message.operation_id
+            && matches!(event.data, EventData::Attempt { kind, .. } if kind == message.kind)
+    })
+}
+
+/// The entry of a message that waits for its first attempt, as it does while its connection is
+/// paused, or while an earlier message of the order needs an operator.
+fn line_of_unsent_message(message: &MessageSummary) -> Line {
+    let who = receiver(message.kind);
+    let what = subject(message.kind);
+
+    Line {
+        at: DisplayTime(message.created_at),
+        title: format!("Waiting to send {what} to {who}"),
+        by: String::new(),
+        detail: String::new(),
+        mark: Mark::Plain,
+        message_id: Some(message.message_id.clone()),
+    }
+}
+
+/// The entry of a message, which takes the place of its last attempt. `None` for an earlier attempt.
+fn line_of_message(
+    attempt: &HistoryEvent,
+    later_events: &[HistoryEvent],
+    messages: &[MessageSummary],
+) -> Option<Line> {
+    let EventData::Attempt {
+        kind,
+        number,
+        outcome,
+        detail,
+        ..
+    } = &attempt.data
+    else {
+        return None;
+    };
+    let kind = *kind;
+
+    let mut is_healed_by_later_message = false;
+    for later in later_events {
+        let EventData::Attempt {
+            kind: later_kind,
+            outcome: later_outcome,
+            ..
+        } = &later.data
+        else {
+            continue;
+        };
+        if later.operation_id == attempt.operation_id && *later_kind == kind {
+            return None;
+        }
+
+        // A rejected order is resent as a new message.
+        if kind.is_export() && later_kind.is_export() && is_success(*later_outcome) {
+            is_healed_by_later_message = true;
+        }
+    }
+
+    let message = messages
+        .iter()
+        .find(|message| message.operation_id == attempt.operation_id && message.kind == kind)?;
+    let has_arrived = is_success(*outcome);
+
+    // The invoices, credit notes and payouts that such a message has caused have their own entries.
+    if has_arrived && kind == Kind::Erp(MessageType::BookkeepingDue) {
+        return None;
+    }
+
+    let mark = match message.state {
+        _ if has_arrived || is_healed_by_later_message => Mark::Plain,
+        State::Leased if *number == 1 => Mark::Plain,
+        State::Waiting | State::Leased => Mark::Retrying,
+        State::DeadLetter | State::Rejected | State::Abandoned => Mark::Failed,
+        State::Delivered | State::Withdrawn => Mark::Plain,
+    };
+
+    // The error of a final failure is left to its issue, and to the page of the message.
+    let detail = match detail {
+        Some(error) if mark == Mark::Retrying => sentence(error),
+        _ if has_arrived && *number > 1 => format!("After {number} attempts."),
+        _ => String::new(),
+    };
+
+    Some(Line {
+        at: DisplayTime(attempt.at),
+        title: title_of_message(kind, message.state, *outcome),
+        by: String::new(),
+        detail,
+        mark,
+        message_id: Some(message.message_id.clone()),
+    })
+}
+
+fn is_success(outcome: Option<Outcome>) -> bool {
+    matches!(outcome, Some(Outcome::Delivered | Outcome::AlreadyThere))
+}
+
+/// What has become of a message, such as "The ERP received the payment".
+fn title_of_message(kind: Kind, state: State, last_outcome: Option<Outcome>) -> String {
+    let who = receiver(kind);
+    let what = subject(kind);
+
+    let title = match last_outcome {
+        _ if is_success(last_outcome) && kind.is_for_shop() => format!("{who} was told of {what}"),
+        _ if is_success(last_outcome) => format!("{who} received {what}"),
+        _ if matches!(state, State::Waiting | State::Leased) => format!("sending {what} to {who}"),
+        Some(Outcome::Rejected | Outcome::Conflict) => format!("{who} rejected {what}"),
+        Some(Outcome::Unknown) | None => format!("{who} did not confirm {what}"),
+        Some(_) => format!("{what} did not reach {who}"),
+    };
+    capitalized(&title)
+}
+
+/// The entry of any event but an attempt. `None` if the event is no part of the story.
+fn line(event: HistoryEvent) -> Option<Line> {
+    let plain = Line {
+        at: DisplayTime(event.at),
+        title: String::new(),
+        by: String::new(),
+        detail: String::new(),
+        mark: Mark::Plain,
+        message_id: None,
+    };
+    let line = match event.data {
+        EventData::Attempt { .. } => return None,
+        EventData::Command { name, .. } if QUEUEING_COMMANDS.contains(&name.as_str()) => {
+            return None;
+        }
+        EventData::Command {
+            name,
+            client_id,
+            error,
+            ..
+        } => {
+            let rejection = error
+                .as_deref()
+                .and_then(Code::named)
+                .filter(|code| !LATER.contains(code));
+            let detail = rejection
+                .map(|code| code.entry().title.to_owned())
+                .unwrap_or_default();
+            Line {
+                title: command(&name).to_owned(),
+                by: client_id,
+                mark: if rejection.is_some() {
+                    Mark::Failed
+                } else {
+                    Mark::Plain
+                },
+                detail,
+                ..plain
+            }
+        }
+        EventData::Payment {
+            client_id, payment, ..
+        } => {
+            let amount = Currency::from_code(&payment.currency)
+                .map(|currency| currency.format_amount(payment.amount));
+            let reference = payment
+                .reference
+                .map(|reference| format!(", {reference}"))
+                .unwrap_or_default();
+            let detail = format!("{}{reference}", payment.method);
+            Line {
+                title: format!("Paid: {}", amount.unwrap_or_default()),
+                by: client_id,
+                detail,
+                ..plain
+            }
+        }
+        EventData::Reversal {
+            client_id,
+            entry,
+            currency,
+        } => {
+            let amount = Currency::from_code(&currency)
+                .map(|currency| currency.format_amount(entry.reversal.amount));
+            Line {
+                title: format!("Payment reversed: {}", amount.unwrap_or_default()),
+                by: client_id,
+                detail: entry.reversal.reference,
+                ..plain
+            }
+        }
+        EventData::Refund {
+            client_id, refund, ..
+        } => {
+            let amount = Currency::from_code(&refund.currency)
+                .map(|currency| currency.format_amount(refund.amount));
+            let title = format!("Refunded: {}", amount.unwrap_or_default());
+            Line {
+                title,
+                by: client_id,
+                detail: refund.reason.unwrap_or_default(),
+                ..plain
+            }
+        }
+        EventData::Shipment {
+            client_id,
+            shipment,
+            ..
+        } => {
+            let named = format!("Shipped: {}", shipment.external_shipment_id);
+            let tracking = [shipment.carrier, shipment.tracking_number]
+                .into_iter()
+                .flatten();
+            Line {
+                title: named,
+                by: client_id,
+                detail: tracking.collect::<Vec<_>>().join(" "),
+                ..plain
+            }
+        }
+        EventData::Mail {
+            client_id,
+            template,
+            ..
+        } => Line {
+            title: "Mail to the customer".to_owned(),
+            by: client_id,
+            detail: capitalized(&template.replace('-', " ")),
+            ..plain
+        },
+        EventData::Decision(made) => {
+            let named = made
+                .erp_reference
+                .map(|name| format!(": {name}"))
+                .unwrap_or_default();
+            Line {
+                title: format!("{}{named}", capitalized(decision(&made.decision))),
+                by: made.client_id,
+                detail: made.reason.unwrap_or_default(),
+                mark: Mark::Decided,
+                ..plain
+            }
+        }
+    };
+    Some(line)
+}
