@@ -15,7 +15,6 @@ use futures_util::{FutureExt, StreamExt};
 
 pub mod erp_sync;
 pub mod inbox;
-pub mod notify;
 pub mod reconcile;
 pub mod relay;
 pub mod stock_sync;

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
+use notify::Notifier;
+use notify::recipients::{self, Channel};
 use order_service::db::{Db, Pools, Timestamp};
 use order_service::order::verdicts;
 use order_service::store::order_check;
-use order_service::workers::notify::Notifier;
-use order_service::workers::notify::recipients::{self, Channel};
 use serde_json::Value;
-
 use support::checks::{check, exported};
 use support::erp::{FakeErp, Request, Step, http_response};
 use support::relay::{ManualRelay, connect, connect_to, create, relay_config, shop_with};

@@ -3,6 +3,7 @@
 
 use actix_web::HttpResponse;
 use askama::Template;
+use notify::recipients::{self, Channel, Recipient};
 use order_service::commands::Command;
 use order_service::commands::pause_connection::PauseConnection;
 use order_service::connectors;
@@ -14,7 +15,6 @@ use order_service::store::connection::{self, Destination};
 use order_service::store::order::channels;
 use order_service::store::shop;
 use order_service::workers::inbox::ShopApis;
-use order_service::workers::notify::recipients::{self, Channel, Recipient};
 use order_service::workers::relay;
 
 use super::badge::{self, Badge};

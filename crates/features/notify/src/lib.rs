@@ -9,15 +9,14 @@ use std::time::{Duration, Instant};
 use connector::Failure;
 use connector::http::{Client, Peer, Request};
 use connector::outcome::{FailureKind, shortened};
+use order_service::config::{Config, Secrets};
+use order_service::db::{Db, DbError, Pools, Timestamp};
+use order_service::id::TenantId;
+use order_service::issues::{self, health};
+use order_service::order::verdicts;
+use order_service::store::connection::{self, Connection, Destination};
+use order_service::workers;
 use smtp::{Email, Mailers, SMTP};
-
-use crate::config::{Config, Secrets};
-use crate::db::{Db, DbError, Pools, Timestamp};
-use crate::id::TenantId;
-use crate::issues::{self, health};
-use crate::order::verdicts;
-use crate::store::connection::{self, Connection, Destination};
-use crate::workers;
 
 pub mod plan;
 pub mod recipients;

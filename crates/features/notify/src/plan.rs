@@ -6,13 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use order_service::db::Timestamp;
+use order_service::issues::OpenIssue;
+use order_service::issues::dead_letters::DeadLetterCode;
+use order_service::issues::health::{ConnectionId, Health, HealthState};
+use order_service::store::connection::Destination;
 use serde::{Deserialize, Serialize};
-
-use crate::db::Timestamp;
-use crate::issues::OpenIssue;
-use crate::issues::dead_letters::DeadLetterCode;
-use crate::issues::health::{ConnectionId, Health, HealthState};
-use crate::store::connection::Destination;
 
 /// The most causes that one notification lists.
 const MAX_CAUSES: usize = 10;
@@ -221,11 +220,11 @@ fn attention(facts: &TenantFacts) -> News {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::issues::dead_letters::{DeadLetter, Reason};
-    use crate::issues::{Issue, IssueCode, StoredIssue};
-    use crate::outbox::Kind;
-    use crate::store::connection::outcome::Outcome;
     use connector::erp::MessageType;
+    use order_service::issues::dead_letters::{DeadLetter, Reason};
+    use order_service::issues::{Issue, IssueCode, StoredIssue};
+    use order_service::outbox::Kind;
+    use order_service::store::connection::outcome::Outcome;
 
     fn at(minute: u64) -> Timestamp {
         Timestamp::default() + Duration::from_mins(minute)

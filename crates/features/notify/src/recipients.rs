@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use diesel::prelude::*;
-
-use crate::db::schema::recipients;
-use crate::db::{Db, DbError, Timestamp};
-use crate::id::TenantId;
-use crate::{on_db, text_enum};
+use order_service::db::schema::recipients;
+use order_service::db::{Db, DbError, Timestamp};
+use order_service::id::TenantId;
+use order_service::{on_db, text_enum};
 
 text_enum! {
     /// How a recipient is notified.
