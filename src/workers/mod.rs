@@ -17,7 +17,6 @@ pub mod erp_sync;
 pub mod inbox;
 pub mod reconcile;
 pub mod relay;
-pub mod stock_sync;
 
 /// Runs `work` now, and again `interval` after each run has ended, until the future is dropped.
 pub async fn every<E: Display>(

@@ -16,7 +16,7 @@ use order_service::telemetry::metrics::Metrics;
 use order_service::workers::erp_sync::ErpPoller;
 use order_service::workers::inbox::Inbox;
 use order_service::workers::relay::Relay;
-use order_service::workers::stock_sync::StockSyncer;
+use stock_sync::StockSyncer;
 
 use crate::app::background::{Task, task};
 use crate::cleaner::Cleaner;

@@ -16,10 +16,8 @@ use order_service::commands::Service;
 use order_service::config::Config;
 use order_service::db::Pools;
 use order_service::store::connection::Destination;
-use order_service::workers::stock_sync::StockSyncer;
 use serde_json::Value;
-
-use fakes::{Store, Warehouse};
+use stock_sync::StockSyncer;
 use support::odoo::OPTIONS;
 use support::process;
 use support::relay::{self, FAST, ManualRelay};
@@ -27,6 +25,8 @@ use support::scripted::Scripted;
 use support::settings::config;
 use support::woocommerce::{CHANNEL, SECRET, Woo};
 use support::world::{TENANT, World};
+
+use fakes::{Store, Warehouse};
 
 const KEY: (&str, &str) = ("ORDERS_SECRET_WOO_API", "ck_1:cs_2");
 

@@ -10,8 +10,8 @@ use order_service::id::TenantId;
 use order_service::store::audit_log::security::Action;
 use order_service::store::connection::{self, Destination};
 use order_service::store::shop::{Shop, stock_syncs};
-use order_service::workers::stock_sync::prices::plan::PricePlan;
-use order_service::workers::stock_sync::{self, syncs};
+use stock_sync::prices::plan::PricePlan;
+use stock_sync::syncs;
 
 use super::stock::{print_status, shop_with_api, show_erp_progress, show_shop_progress, syncer};
 use super::{CliError, audit, hint, open_existing, printable};

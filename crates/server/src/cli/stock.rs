@@ -12,8 +12,8 @@ use order_service::store::api_key;
 use order_service::store::audit_log::security::Action;
 use order_service::store::shop::stock_syncs::{self, StockSync};
 use order_service::store::shop::{self, Shop};
-use order_service::workers::stock_sync::plan::{StockChange, StockPlan};
-use order_service::workers::stock_sync::{self, StockSyncer, syncs};
+use stock_sync::plan::{StockChange, StockPlan};
+use stock_sync::{StockSyncer, syncs};
 
 use super::{CliError, audit, hint, open_existing, printable};
 

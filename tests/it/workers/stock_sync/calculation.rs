@@ -2,8 +2,8 @@
 
 use connector::price_sync::ShopPrice;
 use connector::stock::{Figure, Product, ProductId, ShopStock};
-use order_service::workers::stock_sync::plan::{StockFacts, Unknown, delta, plan};
 use rust_decimal::Decimal;
+use stock_sync::plan::{StockFacts, Unknown, delta, plan};
 
 fn product(id: i64, sku: &str, stock: ShopStock) -> Product {
     Product {

@@ -1,9 +1,9 @@
 //! The stock model in the API: an ERP's figure, what is pending, and the list of changes.
 
 use order_service::db::{self, Db};
-use order_service::workers::stock_sync::syncs;
 use reqwest::Method;
 use serde_json::{Value, json};
+use stock_sync::syncs;
 use support::erp::FakeErp;
 use support::http::{Caller, Response, send};
 use support::relay::{self, ManualRelay};

@@ -9,16 +9,16 @@ use connector::Failure;
 use connector::price_sync::{Repriced, ShopPrice};
 use connector::shop::ShopApi;
 use connector::stock::{Catalogue, Progress};
+use order_service::db::{Db, DbError};
+use order_service::issues::{Issue, IssueCode, of_shop};
+use order_service::store::connection::{self, Destination};
+use order_service::store::shop::Shop;
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
 use super::syncs::Lease;
 use super::write::{BATCH, MAX_FAILURES, Written, may_have_run, shuffle_by_parent};
 use super::{StockSyncer, SyncError, codes, read_mappings};
-use crate::db::{Db, DbError};
-use crate::issues::{Issue, IssueCode, of_shop};
-use crate::store::connection::{self, Destination};
-use crate::store::shop::Shop;
 
 pub mod plan;
 

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use connector::shop::ShopConnector;
 use connector::stock::Ordered;
 use model::order::{Order, OrderLine};
+use order_service::connectors;
+use order_service::db::{Db, DbError};
+use order_service::issues::{self, Issue, IssueCode, IssueState};
+use order_service::order::ledger;
+use order_service::store::order;
+use order_service::store::shop::{self, OrderKey, Shop, snapshots};
+use order_service::workers::inbox::queries::{applied_snapshots, event_queue};
 use rust_decimal::Decimal;
 
 use super::unimported::{self, Fetched};
-use crate::connectors;
-use crate::db::{Db, DbError};
-use crate::issues::{self, Issue, IssueCode, IssueState};
-use crate::order::ledger;
-use crate::store::order;
-use crate::store::shop::{self, OrderKey, Shop, snapshots};
-use crate::workers::inbox::queries::{applied_snapshots, event_queue};
 
 /// The most orders of each kind that a round reads. With more, it only lowers quantities.
 const MAX_ORDERS: u16 = 500;

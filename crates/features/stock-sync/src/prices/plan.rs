@@ -10,7 +10,7 @@ use connector::price_sync::{
 use connector::stock::{Catalogue, Product, ProductId};
 use rust_decimal::{Decimal, RoundingStrategy};
 
-use crate::workers::stock_sync::plan::is_one_product;
+use crate::plan::is_one_product;
 
 /// With fewer changes than this, it is no surprise if they concern most products.
 const MANY_CHANGES: usize = 10;
