@@ -39,7 +39,7 @@ pub use list::IssueList;
 pub use of_inbox::{on_cancel_rejected, raise, raise_once_per_shop, replace};
 pub use order_form::OrderForm;
 pub use question::Answer;
-pub(crate) use rechecks::recheck_shop;
+pub use rechecks::recheck_shop;
 pub use rechecks::{changed_orders, recheck, recheck_if};
 pub use resolution::{IssueResolution, acceptance, booked_by_closing, resolve};
 pub use stored::{IssueState, exists_for, of_order, orders_with};

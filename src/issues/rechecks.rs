@@ -46,7 +46,7 @@ pub fn recheck_if(
 }
 
 /// Queues a recheck of every order of a shop that has an open issue.
-pub(crate) fn recheck_shop(db: &mut Db, shop: &Shop) -> Result<(), DbError> {
+pub fn recheck_shop(db: &mut Db, shop: &Shop) -> Result<(), DbError> {
     for external_order_id in orders_with(db, shop, IssueCode::ALL, i64::MAX)? {
         let key = shop.order_key(&external_order_id);
         events::enqueue(db, &key, Source::Recheck, String::new())?;

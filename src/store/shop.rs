@@ -14,12 +14,11 @@ use crate::{on_db, text_enum};
 
 pub mod events;
 mod missed;
-pub mod retention;
 pub mod snapshots;
 pub mod stock_syncs;
 
 pub use missed::Missed;
-pub(crate) use missed::make_due;
+pub use missed::make_due;
 
 /// The route prefix of shop webhooks. The shop's `path` follows it.
 pub const WEBHOOK_PREFIX: &str = "/v1/shops/";
@@ -242,7 +241,7 @@ pub fn new(
 }
 
 /// Inserts or replaces a shop's row, in the caller's transaction.
-pub(crate) fn replace(db: &mut Db, shop: &Shop) -> Result<(), DbError> {
+pub fn replace(db: &mut Db, shop: &Shop) -> Result<(), DbError> {
     let row = shops::table.find((&shop.tenant_id, &shop.channel));
     on_db!(&mut *db, conn => diesel::delete(row).execute(conn))?;
     on_db!(db, conn => diesel::insert_into(shops::table).values(shop).execute(conn))?;

@@ -14,7 +14,6 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 
 pub mod erp_sync;
-pub mod inbox;
 pub mod reconcile;
 pub mod relay;
 

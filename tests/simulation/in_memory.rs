@@ -8,6 +8,9 @@ use std::time::Duration;
 use connector::erp::bookkeeping::{Bookkeeping, BookkeepingRequest};
 use connector::erp::{Capabilities, MessageType};
 use connector::shop::{ShopRefund, Snapshot, Stage};
+use inbox::plan::{
+    self, EventFacts, EventKind, InboxAction, InboxCommand, InboxFacts, OurOrder, ShopFacts,
+};
 use model::body::Body;
 use model::comparison::{Comparison, RecordedPayment};
 use model::ledger::{
@@ -21,9 +24,6 @@ use order_service::order::ledger::count_booked_by_hand;
 use order_service::order::{decision, money_issues, questions};
 use order_service::problem::Code;
 use order_service::store::order::booked_by_hand::{ManualBooking, ManualKind};
-use order_service::workers::inbox::plan::{
-    self, EventFacts, EventKind, InboxAction, InboxCommand, InboxFacts, OurOrder, ShopFacts,
-};
 
 use crate::generator::Setup;
 use crate::shop::Shop;

@@ -94,7 +94,7 @@ fn new_id() -> String {
 }
 
 /// The predicate of the partial index `inbox_events_pending`. A query must repeat it to use it.
-pub(crate) fn is_pending() -> SqlLiteral<Bool> {
+pub fn is_pending() -> SqlLiteral<Bool> {
     sql("inbox_events.due_at IS NOT NULL")
 }
 

@@ -83,7 +83,7 @@ fn without_failing(db: &mut Db, mut paths: HashSet<String>) -> Result<HashSet<St
 }
 
 /// Makes the poll of every shop due, or `only` of those with these paths.
-pub(crate) fn make_due(db: &mut Db, only: Option<&HashSet<String>>) -> Result<(), DbError> {
+pub fn make_due(db: &mut Db, only: Option<&HashSet<String>>) -> Result<(), DbError> {
     let now = db.now()?;
     on_db!(db, conn => {
         let mut update = diesel::update(shops::table).set(shops::next_poll_at.eq(now)).into_boxed();

@@ -4,18 +4,18 @@
 
 use std::collections::HashMap;
 
+use inbox::Inbox;
 use model::time::Timestamp;
 use order_service::store::connection::{Connection, Destination};
-use order_service::workers::inbox::Inbox;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
-
-use super::tenant::Tenant;
 use support::erp::{Request, http_response};
 use support::relay::{self, FAST};
 use support::scripted::{Behaviour, Scripted};
 use support::woocommerce::{CHANNEL, SECRET, Woo, inbox, work};
 use support::world::{TENANT, World};
+
+use super::tenant::Tenant;
 
 const ORDER: &str = include_str!("../../payloads/woocommerce/26_prices_with_tax.json");
 pub const KEY: (&str, &str) = ("ORDERS_SECRET_WOO_API", "ck_1:cs_2");

@@ -14,14 +14,13 @@ use diesel::connection::SimpleConnection;
 use diesel::{Connection, PgConnection};
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, join, join_all};
+use inbox::save_shop;
 use order_service::api::http::{limits, trace};
 use order_service::api::{self, AppState};
 use order_service::commands::limits::{MAX_MEMORY, MAX_REQUESTS};
 use order_service::db::Db;
 use order_service::store::{api_key, shop};
-use order_service::workers::inbox::save_shop;
 use serde_json::{Value, json};
-
 use support::database::{Database, Dialect};
 use support::orders::{Tally, smallest, with};
 use support::settings::config;

@@ -5,6 +5,8 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
+use ::inbox::plan as inbox;
+use ::inbox::plan::{OurOrder, ShopFacts};
 use connector::erp::Capabilities;
 use connector::shop::{ShopPayment, ShopRefund, Snapshot, Stage};
 use model::body::Body;
@@ -18,7 +20,6 @@ use order_service::order::bookkeeping::BookkeepingProgress;
 use order_service::order::differences;
 use order_service::store::order::Status;
 use order_service::workers::erp_sync::plan as erp;
-use order_service::workers::inbox::plan::{self as inbox, OurOrder, ShopFacts};
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 

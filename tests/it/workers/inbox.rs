@@ -1,5 +1,5 @@
 //! The inbox, from webhook to command, with what a real WooCommerce sent. The decision table itself
-//! is tested without a database in `src/workers/inbox/plan/tests.rs`.
+//! is tested without a database in `crates/features/inbox/src/plan/tests.rs`.
 
 mod after_export;
 mod anonymized;
@@ -31,13 +31,13 @@ mod webhooks;
 
 use std::time::Duration;
 
+use inbox::queries::retention;
 use order_service::db::LOCK_WAIT;
 use order_service::issues::IssueResolution;
-use order_service::store::shop::retention;
 use serde_json::{Value, json};
+use support::world::{TENANT, World};
 
 use crate::workers::retention::connect;
-use support::world::{TENANT, World};
 
 /// The shop's id, the status and the paid amount of every order.
 fn orders(world: &World) -> Vec<Value> {

@@ -3,6 +3,7 @@
 
 use actix_web::HttpResponse;
 use askama::Template;
+use inbox::ShopApis;
 use notify::recipients::{self, Channel, Recipient};
 use order_service::commands::Command;
 use order_service::commands::pause_connection::PauseConnection;
@@ -14,7 +15,6 @@ use order_service::problem::{Code, Problem};
 use order_service::store::connection::{self, Destination};
 use order_service::store::order::channels;
 use order_service::store::shop;
-use order_service::workers::inbox::ShopApis;
 use order_service::workers::relay;
 
 use super::badge::{self, Badge};

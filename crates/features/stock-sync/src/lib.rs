@@ -18,6 +18,7 @@ use connector::Failure;
 use connector::erp::mapping::Mappings;
 use connector::shop::{ShopApi, ShopError};
 use connector::stock::{Catalogue, Figure, Figures, Ordered, Progress};
+use inbox::{Inbox, ShopApis};
 use order_service::commands::Service;
 use order_service::config::Config;
 use order_service::connectors::{self, Gateways};
@@ -29,7 +30,6 @@ use order_service::store::shop::stock_syncs::StockSync;
 use order_service::store::shop::{self, Shop};
 use order_service::store::stock::figures;
 use order_service::workers;
-use order_service::workers::inbox::{Inbox, ShopApis};
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use connector::shop::ShopConnector;
 use connector::stock::Ordered;
+use inbox::queries::{applied_snapshots, event_queue};
 use model::order::{Order, OrderLine};
 use order_service::connectors;
 use order_service::db::{Db, DbError};
@@ -11,7 +12,6 @@ use order_service::issues::{self, Issue, IssueCode, IssueState};
 use order_service::order::ledger;
 use order_service::store::order;
 use order_service::store::shop::{self, OrderKey, Shop, snapshots};
-use order_service::workers::inbox::queries::{applied_snapshots, event_queue};
 use rust_decimal::Decimal;
 
 use super::unimported::{self, Fetched};

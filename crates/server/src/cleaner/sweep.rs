@@ -5,11 +5,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use inbox::queries::retention as inbox_rows;
 use order_service::commands::key_expiry;
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::id::TenantId;
 use order_service::store::api_key;
-use order_service::store::shop::retention as inbox;
 
 model::token_enum! {
     /// The steps of a sweep. Keys come first, because deleting a key also deletes its response.
@@ -104,7 +104,7 @@ impl Sweep {
         let rows = db.transaction(LOCK_WAIT, |db| match step {
             SweepStep::Keys => key_expiry::forget_keys(db, &tenant_id, self.now, self.limit),
             SweepStep::Bodies => key_expiry::drop_bodies(db, &tenant_id, self.now, self.limit),
-            SweepStep::WebhookEvents => inbox::purge(db, &tenant_id, self.now, self.limit),
+            SweepStep::WebhookEvents => inbox_rows::purge(db, &tenant_id, self.now, self.limit),
         })?;
         // A short batch does not end the step: a few locked rows must not postpone all the others.
         let next = if rows > 0 { Some(step) } else { step.next() };
@@ -133,7 +133,7 @@ fn first_step(
         (true, _) => Some(SweepStep::Keys),
         (_, true) => Some(SweepStep::Bodies),
         (false, false) => {
-            inbox::has_expired(db, tenant_id, now)?.then_some(SweepStep::WebhookEvents)
+            inbox_rows::has_expired(db, tenant_id, now)?.then_some(SweepStep::WebhookEvents)
         }
     })
 }
@@ -158,7 +158,7 @@ pub fn due(db: &mut Db) -> Result<Vec<Due>, DbError> {
         let mut due = Vec::new();
         for tenant_id in api_key::tenants(db)? {
             let (keys, bodies) = key_expiry::count_expired(db, &tenant_id, now)?;
-            let webhook_events = inbox::count_expired(db, &tenant_id, now)?;
+            let webhook_events = inbox_rows::count_expired(db, &tenant_id, now)?;
             if (keys, bodies, webhook_events) != (0, 0, 0) {
                 due.push(Due {
                     tenant_id,

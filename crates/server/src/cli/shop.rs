@@ -6,6 +6,8 @@ use chrono::{NaiveDate, NaiveTime};
 use clap::{Args, Subcommand};
 use connector::erp::webhook::ShopWebhook;
 use connector::shop::{KEY_IN_URL, ShopConnector};
+use inbox::queries::{applied_snapshots, event_queue};
+use inbox::{ShopApis, save_shop};
 use order_service::config::{Config, SECRET_PREFIX};
 use order_service::connectors;
 use order_service::db::{self, Db};
@@ -15,8 +17,6 @@ use order_service::store::api_key;
 use order_service::store::audit_log::security::Action;
 use order_service::store::connection::{Connection, Destination, NO_ERP};
 use order_service::store::shop::{self, Shop};
-use order_service::workers::inbox::queries::{applied_snapshots, event_queue};
-use order_service::workers::inbox::{ShopApis, save_shop};
 use serde_json::{Value, json};
 
 use super::{CliError, audit, connection, describe_remote, hint, open_existing, printable};

@@ -1,18 +1,19 @@
 //! The inbox on the saved databases, after their upgrade. `db/upgrade` lists their orders.
 
+use inbox::queries::retention;
+use inbox::save_shop;
 use order_service::db::LOCK_WAIT;
-use order_service::store::shop::{self, retention};
-use order_service::workers::inbox::save_shop;
+use order_service::store::shop;
 use serde_json::{Value, json};
-
-use super::poll::{Api, KEY};
-use crate::db::upgrade::{DIALECTS, Saved};
-use crate::workers::retention::connect;
 use support::database::Database;
 use support::http::{Caller, send};
 use support::process::Process;
 use support::scripted::Scripted;
 use support::woocommerce::{Capture, SECRET, inbox_on};
+
+use super::poll::{Api, KEY};
+use crate::db::upgrade::{DIALECTS, Saved};
+use crate::workers::retention::connect;
 
 /// The open issues among the oldest rows, by the shop's id of the order.
 const OPEN: [(&str, &str); 15] = [

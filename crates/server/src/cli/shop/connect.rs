@@ -7,11 +7,11 @@ use connector::http::{Client, Peer, Request};
 use connector::shop::{
     KEY_IN_URL, ShopApi, ShopConnector, ShopError, WebhookStatus, WebhookTarget,
 };
+use inbox::ShopApis;
 use order_service::config::Config;
 use order_service::db::Db;
 use order_service::store::connection::{self, Connection};
 use order_service::store::shop::{self, Shop};
-use order_service::workers::inbox::ShopApis;
 use serde_json::{Map, Value};
 use url::Url;
 

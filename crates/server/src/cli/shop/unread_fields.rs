@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::io::{Write, stdout};
 
 use connector::shop::FieldMeaning;
+use inbox::queries::applied_snapshots;
 use order_service::connectors;
 use order_service::db::Db;
 use order_service::store::shop::Shop;
-use order_service::workers::inbox::queries::applied_snapshots;
 
 use crate::cli::{CliError, printable};
 

@@ -9,9 +9,9 @@ use connector::shop::{AmbiguousLine, Stage};
 use model::body::Body;
 use model::order::diff::{self, ChangedField, OrderChange};
 use model::order::{Address, Order};
+use order_service::issues::{Issue, IssueCode, IssueState};
 
 use super::{InboxCommand, InboxPlanner, OurOrder};
-use crate::issues::{Issue, IssueCode, IssueState};
 
 pub(super) const CHANGE_ISSUES: &[IssueCode] =
     &[IssueCode::OrderChanged, IssueCode::ChangeConflict];

@@ -7,10 +7,10 @@ use model::body::Body;
 use model::ledger::{CancelledBy, Fulfilment, Ledger, LedgerEvent, OrderState, StoredLedger};
 use model::money::{Currency, exact};
 use model::order::Order;
+use order_service::issues::{IssueCode as C, refund_subject};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::issues::{IssueCode as C, refund_subject};
 
 const CANCELLING: OrderState = OrderState::Cancelling(CancelledBy::Operator);
 const CANCELLED: OrderState = OrderState::Cancelled(CancelledBy::Operator);

@@ -16,12 +16,11 @@ use connector::erp::Capabilities;
 use connector::erp::bookkeeping::Bookkeeping;
 use connector::shop::{ShopRefund, Snapshot, Stage};
 use model::ledger::{Ledger, OrderState};
-
-use crate::db::Timestamp;
-use crate::id::OrderId;
-use crate::issues::{Issue, IssueCode, IssueState};
-use crate::problem::Code;
-use crate::store::order::booked_by_hand::{ManualBooking, ManualKind};
+use order_service::db::Timestamp;
+use order_service::id::OrderId;
+use order_service::issues::{Issue, IssueCode, IssueState};
+use order_service::problem::Code;
+use order_service::store::order::booked_by_hand::{ManualBooking, ManualKind};
 
 mod changes;
 mod event;

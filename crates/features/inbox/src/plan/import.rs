@@ -5,11 +5,11 @@ use std::time::Duration;
 use connector::shop::{Snapshot, Stage};
 use model::body::Body;
 use model::ledger::Balance;
+use order_service::db::Timestamp;
+use order_service::issues::{Issue, IssueCode, IssueState};
 use rust_decimal::Decimal;
 
 use super::{EventKind, InboxAction, InboxCommand, InboxPlanner, SAME_SECOND};
-use crate::db::Timestamp;
-use crate::issues::{Issue, IssueCode, IssueState};
 
 /// For this long after the first day begins, a webhook event of the day before may just be late.
 const LATE_WEBHOOK: Duration = Duration::from_hours(1);

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use diesel::dsl::{exists, max};
 use diesel::prelude::*;
+use order_service::db::schema::{inbox_events as events, shops};
+use order_service::db::{Db, DbError, Timestamp};
+use order_service::id::TenantId;
+use order_service::store::shop::events::{Event, Source, first_pending, is_pending};
+use order_service::store::shop::{OrderKey, Shop};
+use order_service::{of_order, on_db};
 
-use crate::db::schema::{inbox_events as events, shops};
-use crate::db::{Db, DbError, Timestamp};
-use crate::id::TenantId;
-use crate::store::shop::events::{Event, Source, first_pending, is_pending};
-use crate::store::shop::{OrderKey, Shop};
-use crate::workers::inbox::queries::event_queue;
-use crate::{of_order, on_db};
+use crate::queries::event_queue;
 
 /// The tenants and channels that have an event due.
 pub(super) fn channels_due(db: &mut Db) -> Result<Vec<(TenantId, String)>, DbError> {

@@ -4,12 +4,11 @@
 use std::time::Duration;
 
 use diesel::prelude::*;
-
-use crate::db::schema::{orders, shops};
-use crate::db::{Db, DbError, Timestamp};
-use crate::on_db;
-use crate::store::order::{Fulfilment, Status};
-use crate::store::shop::Shop;
+use order_service::db::schema::{orders, shops};
+use order_service::db::{Db, DbError, Timestamp};
+use order_service::on_db;
+use order_service::store::order::{Fulfilment, Status};
+use order_service::store::shop::Shop;
 
 /// The shops whose next poll is due.
 pub fn with_poll_due(db: &mut Db) -> Result<Vec<Shop>, DbError> {

@@ -7,15 +7,15 @@ use connector::shop::{ShopRefund, Stage};
 use model::ledger::OrderState;
 use model::order::Order;
 use model::refund::ReturnedVia;
+use order_service::db::{self, Timestamp};
+use order_service::issues::{Issue, IssueCode, IssueState, OrderForm, refund_subject};
+use order_service::store::order::booked_by_hand::{
+    ManualBooking, ManualKind, ManualLine, subject_of_deletion,
+};
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 
 use super::{InboxAction, InboxCommand, InboxPlanner, OurOrder, refund_taxes};
-use crate::db::{self, Timestamp};
-use crate::issues::{Issue, IssueCode, IssueState, OrderForm, refund_subject};
-use crate::store::order::booked_by_hand::{
-    ManualBooking, ManualKind, ManualLine, subject_of_deletion,
-};
 
 /// The most refunds of one order that are sent.
 const MAX_REFUNDS: usize = 20;

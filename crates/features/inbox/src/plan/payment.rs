@@ -3,14 +3,14 @@
 use connector::shop::{ShopPayment, ShopRefund};
 use model::ledger::OrderState;
 use model::money::{Currency, exact};
+use order_service::db;
+use order_service::issues::{Issue, IssueCode, IssueState};
+use order_service::problem::Code;
 use rust_decimal::Decimal;
 use serde_json::json;
 
 use super::refunds::PendingRefunds;
 use super::{InboxCommand, InboxPlanner, OurOrder};
-use crate::db;
-use crate::issues::{Issue, IssueCode, IssueState};
-use crate::problem::Code;
 
 /// The issues that ask an operator to book the payment.
 const LEFT_TO_OPERATOR: &[IssueCode] = &[IssueCode::PaymentNotSent, IssueCode::PaymentMismatch];

@@ -7,11 +7,11 @@
 
 use chrono::SubsecRound;
 use connector::shop::{ChangedOrders, Snapshot, Unlisted};
+use order_service::db::{Db, DbError, Timestamp};
+use order_service::issues::{Issue, IssueCode, IssueState, of_shop};
+use order_service::store::shop::Shop;
 
 use super::{MIN_PAGE, PAGE_OVERLAP, Poll, PollError};
-use crate::db::{Db, DbError, Timestamp};
-use crate::issues::{Issue, IssueCode, IssueState, of_shop};
-use crate::store::shop::Shop;
 
 const CODE: IssueCode = IssueCode::OrderNotListed;
 

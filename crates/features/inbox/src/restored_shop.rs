@@ -5,11 +5,11 @@
 //! orders tell the two apart: after a restore, some of them have vanished or have an earlier date.
 
 use connector::shop::ShopResult;
+use order_service::db::{Db, DbError, Timestamp};
+use order_service::store::shop::{Shop, snapshots};
 
 use super::queries::{applied_snapshots, event_queue};
 use super::{Inbox, connector_of};
-use crate::db::{Db, DbError, Timestamp};
-use crate::store::shop::{Shop, snapshots};
 
 /// How many of the orders that the shop has changed last are compared. They fit one request.
 const COMPARED_ORDERS: i64 = 100;

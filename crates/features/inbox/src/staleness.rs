@@ -6,10 +6,10 @@
 //! a late snapshot, which may bring a payment, from being applied.
 
 use connector::shop::{Snapshot, Topic};
+use order_service::store::shop::events::{Event, Source};
+use order_service::store::shop::snapshots::ShopOrder;
 
 use super::plan::EventKind;
-use crate::store::shop::events::{Event, Source};
-use crate::store::shop::snapshots::ShopOrder;
 
 /// An order's state after an event.
 #[derive(Clone, Debug)]
@@ -162,7 +162,7 @@ mod tests {
     use chrono::TimeDelta;
 
     use super::*;
-    use crate::db::Timestamp;
+    use order_service::db::Timestamp;
 
     /// An event: source, topic, name, and its date in the shop. Without a date it is a deletion.
     type Arrival = (Source, Topic, &'static str, Option<i64>);

@@ -11,10 +11,10 @@ use std::borrow::Cow;
 
 use connector::shop::{ShopRefund, Snapshot, Stage};
 use model::order::diff::{self, ChangedField, OrderChange};
+use order_service::db;
+use order_service::issues::{Issue, IssueCode, IssueState};
 
 use super::{InboxFacts, InboxPlanner, OurOrder};
-use crate::db;
-use crate::issues::{Issue, IssueCode, IssueState};
 
 /// The subject of the issue about an order that the shop no longer has at all.
 const WHOLE_ORDER: &str = "order";

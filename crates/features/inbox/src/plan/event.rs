@@ -2,10 +2,10 @@
 //! order with the same id.
 
 use connector::shop::{Snapshot, Stage};
+use order_service::db;
+use order_service::issues::{Issue, IssueCode};
 
 use super::{EventKind, InboxPlanner, OurOrder};
-use crate::db;
-use crate::issues::{Issue, IssueCode};
 
 impl InboxPlanner<'_> {
     /// Deals with an event that brought no usable snapshot, and decides whether the issues of

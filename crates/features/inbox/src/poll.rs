@@ -13,14 +13,14 @@ use chrono::TimeDelta;
 use connector::shop::{
     OrderStage, ShopApi, ShopConnector, ShopError, ShopErrorKind, Snapshot, Stage, Summary,
 };
+use order_service::db::{Db, DbError, Timestamp};
+use order_service::issues::{self, Issue, IssueCode, of_shop};
+use order_service::store::shop::events::{self, Event, Source};
+use order_service::store::shop::{self, Shop, snapshots};
 
 use super::plan::restore;
 use super::queries::{applied_snapshots, event_queue, shop_poll};
 use super::{Inbox, connector_of};
-use crate::db::{Db, DbError, Timestamp};
-use crate::issues::{self, Issue, IssueCode, of_shop};
-use crate::store::shop::events::{self, Event, Source};
-use crate::store::shop::{self, Shop, snapshots};
 
 mod gaps;
 

@@ -6,6 +6,33 @@ use std::time::Duration;
 use connector::shop::{ShopConnector, ShopError, Snapshot, Topic, UnreadField};
 use futures_util::FutureExt;
 use model::order::id::ORDER_ID;
+use order_service::commands::amend_order::AmendOrder;
+use order_service::commands::cancel_order::CancelOrder;
+use order_service::commands::correct_address::CorrectAddress;
+use order_service::commands::create_order::CreateOrder;
+use order_service::commands::create_payment::CreatePayment;
+use order_service::commands::create_refund::CreateRefund;
+use order_service::commands::fulfil_order::FulfilOrder;
+use order_service::commands::hold_order::HoldOrder;
+use order_service::commands::put_order::PutOrder;
+use order_service::commands::reopen_order::ReopenOrder;
+use order_service::commands::withdraw_refund::WithdrawShopRefund;
+use order_service::commands::{Command, CommandRequest};
+use order_service::connectors;
+use order_service::db::{self, Db, DbError, Timestamp};
+use order_service::id::TenantId;
+use order_service::idempotency::key::IdempotencyKey;
+use order_service::idempotency::response::Outcome;
+use order_service::issues::{self, Issue, IssueCode, IssueState};
+use order_service::order::ledger;
+use order_service::problem::{Code, Problem};
+use order_service::store::api_key::{Principal, internal};
+use order_service::store::connection::{self, Destination, NO_ERP};
+use order_service::store::order::{self, OrderRow};
+use order_service::store::shop::events::{self, Event, Source};
+use order_service::store::shop::snapshots::{self, ShopOrder};
+use order_service::store::shop::{self, OrderKey, Shop};
+use order_service::store::{refund, shipment};
 
 use super::plan::restore::{self, Arrival};
 use super::plan::{
@@ -15,33 +42,6 @@ use super::plan::{
 use super::queries::{applied_snapshots, event_queue, past_commands, shop_poll};
 use super::staleness::{self, Applied};
 use super::{Inbox, connector_of};
-use crate::commands::amend_order::AmendOrder;
-use crate::commands::cancel_order::CancelOrder;
-use crate::commands::correct_address::CorrectAddress;
-use crate::commands::create_order::CreateOrder;
-use crate::commands::create_payment::CreatePayment;
-use crate::commands::create_refund::CreateRefund;
-use crate::commands::fulfil_order::FulfilOrder;
-use crate::commands::hold_order::HoldOrder;
-use crate::commands::put_order::PutOrder;
-use crate::commands::reopen_order::ReopenOrder;
-use crate::commands::withdraw_refund::WithdrawShopRefund;
-use crate::commands::{Command, CommandRequest};
-use crate::connectors;
-use crate::db::{self, Db, DbError, Timestamp};
-use crate::id::TenantId;
-use crate::idempotency::key::IdempotencyKey;
-use crate::idempotency::response::Outcome;
-use crate::issues::{self, Issue, IssueCode, IssueState};
-use crate::order::ledger;
-use crate::problem::{Code, Problem};
-use crate::store::api_key::{Principal, internal};
-use crate::store::connection::{self, Destination, NO_ERP};
-use crate::store::order::{self, OrderRow};
-use crate::store::shop::events::{self, Event, Source};
-use crate::store::shop::snapshots::{self, ShopOrder};
-use crate::store::shop::{self, OrderKey, Shop};
-use crate::store::{refund, shipment};
 
 /// The most events of one shop that are processed in one call.
 const BATCH: usize = 1_000;
@@ -634,7 +634,7 @@ impl EventJob<'_> {
                         issues::raise_once_per_shop(db, &key, &issue, &facts.current.summary)?;
                     }
                     if let Some(order) = &to_review {
-                        crate::order::review(db, &key.tenant_id, order)?;
+                        order_service::order::review(db, &key.tenant_id, order)?;
                     }
 
                     let stored = issues::of_order(db, &key)?;

@@ -2,12 +2,12 @@
 
 use connector::shop::Stage;
 use model::ledger::OrderState;
+use order_service::issues::{Issue, IssueCode};
+use order_service::store::order::CancelledBy;
 use serde_json::json;
 
 use super::import::has_ended;
 use super::{EventKind, InboxCommand, InboxPlanner, OurOrder, SAME_SECOND};
-use crate::issues::{Issue, IssueCode};
-use crate::store::order::CancelledBy;
 
 const REOPEN_ISSUES: &[IssueCode] = &[IssueCode::OrderReopened, IssueCode::ReopenWaiting];
 

@@ -7,13 +7,12 @@ use diesel::dsl::{exists, sql};
 use diesel::prelude::*;
 use diesel::sql_types::{Bool, Text};
 use model::email;
-
-use super::{OrderKey, events};
-use crate::db::schema::{inbox_events, issues, shop_orders};
-use crate::db::{Db, DbError, Timestamp};
-use crate::id::TenantId;
-use crate::store::order;
-use crate::{load_skip_locked, of_order, on_db};
+use order_service::db::schema::{inbox_events, issues, shop_orders};
+use order_service::db::{Db, DbError, Timestamp};
+use order_service::id::TenantId;
+use order_service::store::order;
+use order_service::store::shop::{OrderKey, events};
+use order_service::{load_skip_locked, of_order, on_db};
 
 /// The rows of a tenant in one of the three tables whose `forget_at` has passed.
 macro_rules! expired {

@@ -3,16 +3,16 @@
 
 use connector::shop::Stage;
 use model::ledger::{Balance, CancelledBy, OrderState};
+use order_service::db::Timestamp;
+use order_service::issues::{Issue, IssueCode, IssueState};
+use order_service::order::{decision, money_issues};
+use order_service::store::order::Fulfilment;
 use rust_decimal::Decimal;
 use serde_json::json;
 
 use super::changes::CHANGE_ISSUES;
 use super::refunds::PendingRefunds;
 use super::{InboxCommand, InboxPlanner, OurOrder};
-use crate::db::Timestamp;
-use crate::issues::{Issue, IssueCode, IssueState};
-use crate::order::{decision, money_issues};
-use crate::store::order::Fulfilment;
 
 /// How the shop has ended an order that is still active here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

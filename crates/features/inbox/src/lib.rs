@@ -16,15 +16,15 @@ use std::time::Duration;
 use connector::http::Client;
 use connector::shop::{ApiAccess, ShopApi, ShopConnector, ShopError, ShopErrorKind};
 use futures_util::future::join_all;
+use order_service::commands::Service;
+use order_service::config::{Config, Secrets};
+use order_service::db::{Db, DbError, LOCK_WAIT, Pools};
+use order_service::problem::Problem;
+use order_service::store::api_key::{self, internal};
+use order_service::store::shop::{self, Shop};
+use order_service::{connectors, issues, workers};
 
-use crate::commands::Service;
-use crate::config::{Config, Secrets};
-use crate::db::{Db, DbError, LOCK_WAIT, Pools};
-use crate::problem::Problem;
-use crate::store::api_key::{self, internal};
-use crate::store::shop::{self, Shop};
-use crate::workers::inbox::queries::{event_queue, shop_poll};
-use crate::{connectors, issues, workers};
+use crate::queries::{event_queue, shop_poll};
 
 pub mod plan;
 mod poll;

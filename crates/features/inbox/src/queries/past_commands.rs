@@ -1,12 +1,11 @@
 //! What the table `operations` says about the commands that an imported order has had.
 
 use diesel::prelude::*;
-
-use crate::db::schema::operations;
-use crate::db::{Db, DbError, Timestamp};
-use crate::on_db;
-use crate::store::order::OrderRow;
-use crate::store::shop::OrderKey;
+use order_service::db::schema::operations;
+use order_service::db::{Db, DbError, Timestamp};
+use order_service::on_db;
+use order_service::store::order::OrderRow;
+use order_service::store::shop::OrderKey;
 
 /// When a client other than the shop changed the order, if that is the order's current content.
 /// `commands` are the names of the commands that change orders.
