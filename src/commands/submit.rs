@@ -41,7 +41,8 @@ pub struct Service {
     erps: Arc<ErpCache>,
     gate: Gate,
     wait_limit: Duration,
-    pub(crate) retention: Retention,
+    /// For how long responses are replayed, and keys stay reserved.
+    pub retention: Retention,
 }
 
 /// The payload and options of a command, independent of how it arrived.

@@ -350,12 +350,12 @@ pub fn hold_not_applied(reason: &str) -> Issue {
 }
 
 /// Whether a change is one of the money that a refund has moved.
-pub(super) fn is_of_payout(change: &OrderChange) -> bool {
+pub fn is_of_payout(change: &OrderChange) -> bool {
     change.field == ChangedField::Payout
 }
 
 /// Whether a change is one of a quantity, a price or the total.
-pub(super) fn is_of_lines(change: &OrderChange) -> bool {
+pub fn is_of_lines(change: &OrderChange) -> bool {
     matches!(
         change.field,
         ChangedField::Quantity | ChangedField::Price | ChangedField::Total
@@ -604,7 +604,7 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
 }
 
 /// The sum of the shop's refunds that are not in the ledger, because each waits in an open issue.
-pub(super) fn sum_of_unrecorded_refunds(issues: &IssueList) -> Decimal {
+pub fn sum_of_unrecorded_refunds(issues: &IssueList) -> Decimal {
     IssueCode::matching(IssueCode::is_unrecorded_refund)
         .into_iter()
         .flat_map(|code| issues.open(code))
@@ -708,7 +708,7 @@ fn where_goods_are(ledger: &Ledger, erp: Capabilities) -> &'static str {
 
 /// An issue about an amount in the order's currency. The amount is also the issue's subject, so an
 /// operator who closes the issue accepts this amount and no other.
-pub(super) fn issue_about_amount(code: IssueCode, amount: Decimal, ledger: &Ledger) -> Issue {
+pub fn issue_about_amount(code: IssueCode, amount: Decimal, ledger: &Ledger) -> Issue {
     let issue = Issue::new(code).subject(&amount.normalize().to_string());
 
     match Currency::from_code(&ledger.order().currency) {
@@ -718,7 +718,7 @@ pub(super) fn issue_about_amount(code: IssueCode, amount: Decimal, ledger: &Ledg
 }
 
 /// The issues with this code that an operator has closed.
-pub(super) fn closed_issues(issues: &IssueList, code: IssueCode) -> impl Iterator<Item = &Issue> {
+pub fn closed_issues(issues: &IssueList, code: IssueCode) -> impl Iterator<Item = &Issue> {
     issues
         .0
         .iter()

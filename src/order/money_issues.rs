@@ -266,7 +266,7 @@ fn warn_of_won_dispute(question: Issue, ledger: &Ledger) -> Issue {
 
 /// A question about `amount` of a refund. `None` for a refund that was booked by hand, because no
 /// answer could change it.
-pub(super) fn about_refund(
+pub fn about_refund(
     code: IssueCode,
     refund: &RefundEntry,
     amount: Decimal,
@@ -314,7 +314,7 @@ pub(super) fn payout_by_hand(
 /// A payout of 30 is stopped, so the ERP has 30 too much. If it has 130 too much, the other 100 are
 /// a difference of their own, unless staff have yet to book as much in refunds and reversals. The
 /// ERP may also have too little, as far as staff have yet to book payments.
-pub(super) fn is_gap_beyond_stopped_payout(
+pub fn is_gap_beyond_stopped_payout(
     cause: &Issue,
     comparison: &Comparison,
     ledger: &Ledger,
@@ -351,7 +351,7 @@ fn incoming_left_to_staff(ledger: &Ledger, comparison: &Comparison) -> Decimal {
 }
 
 /// An amount with the order's currency, and that currency's number of decimals: `12.50 EUR`.
-pub(crate) fn format_money(amount: Decimal, ledger: &Ledger) -> String {
+pub fn format_money(amount: Decimal, ledger: &Ledger) -> String {
     let order = ledger.order();
     let digits = order.minor_digits();
 

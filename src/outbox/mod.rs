@@ -7,6 +7,7 @@ pub mod attempt;
 mod enqueue;
 mod message;
 pub(crate) mod ordering;
+pub mod restored;
 
 pub use enqueue::{
     Backlog, Cause, backlog, cause, count_pending, delete_expired, enqueue_mail, enqueue_notice,

@@ -16,8 +16,6 @@ use crate::{locked_on_db, on_db};
 
 mod destination;
 pub mod outcome;
-pub mod poll;
-pub mod rounds;
 
 pub use connector::erp::none::KIND as NO_ERP;
 pub use destination::Destination;
@@ -388,7 +386,7 @@ pub fn log_breaker(before: &Connection, after: &Connection) {
 
 /// How far the cursor of the ERP's poll is rewound when changes may have been missed: after a restore, or after the
 /// clock was ahead.
-const REWIND: Duration = Duration::from_hours(14 * 24);
+pub const REWIND: Duration = Duration::from_hours(14 * 24);
 
 /// Moves the cursor of the ERP's poll back by 14 days. After a restore, polls skip the sales of lost
 /// orders until the shop resends them, so that period has to be read again.

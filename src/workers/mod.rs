@@ -13,8 +13,6 @@ use std::time::Duration;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 
-pub mod erp_sync;
-pub mod reconcile;
 pub mod relay;
 
 /// Runs `work` now, and again `interval` after each run has ended, until the future is dropped.

@@ -3,10 +3,10 @@
 
 pub mod questions;
 
+use books::differences::{self, Advice};
 use model::comparison::{Difference, DifferenceKind};
 use model::ledger::Stop;
 use order_service::issues::{Issue, IssueCode, refund_subject};
-use order_service::order::differences::{self, Advice};
 
 use crate::erp::books::{Id, Journal, Memo};
 use crate::erp::{ErpSale, Movement, whole};

@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use books::queries::poll;
 use diesel::prelude::*;
 use order_service::commands::key_expiry::oldest_due;
 use order_service::db::schema::tenants;
@@ -16,9 +17,8 @@ use order_service::id::TenantId;
 use order_service::issues::{self, IssueCode};
 use order_service::order::verdicts;
 use order_service::store::connection::outcome::Outcome;
-use order_service::store::connection::{self, poll};
 use order_service::store::order::{channels, debts};
-use order_service::store::shop;
+use order_service::store::{connection, shop};
 use order_service::telemetry::metrics::Metrics;
 use order_service::telemetry::metrics::gauge::{self, Gauge, Sample};
 use order_service::{on_db, outbox, workers};

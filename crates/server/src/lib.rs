@@ -7,6 +7,7 @@ use std::process::ExitCode;
 
 use actix_cors::Cors;
 use actix_web::web::{self, Data, ServiceConfig};
+use books::checks::ErpPoller;
 use inbox::Inbox;
 use notify::Notifier;
 use order_service::api::{self, AppState};
@@ -14,7 +15,6 @@ use order_service::commands::Service;
 use order_service::config::Config;
 use order_service::db::Pools;
 use order_service::telemetry::metrics::Metrics;
-use order_service::workers::erp_sync::ErpPoller;
 use order_service::workers::relay::Relay;
 use stock_sync::StockSyncer;
 

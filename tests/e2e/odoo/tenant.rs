@@ -6,19 +6,19 @@ use std::process::Output;
 use std::rc::Rc;
 use std::time::Duration;
 
+use books::checks::ErpPoller;
 use order_service::commands::{Command, Service};
 use order_service::config::{Config, Secrets};
 use order_service::db::Pools;
 use order_service::store::connection::{Connection, Destination};
-use order_service::workers::erp_sync::ErpPoller;
 use serde_json::{Value, json};
-
-use super::server::Odoo;
 use support::http::Caller;
 use support::lossy_proxy::LossyProxy;
 use support::process;
 use support::relay::{FAST, ManualRelay, SECRET, relay_config, remote, set, submit};
 use support::world::{TENANT, World};
+
+use super::server::Odoo;
 
 /// Odoo takes its time on a busy machine. No test lets a request run on, so an unknown outcome need
 /// not settle.

@@ -1,6 +1,7 @@
 //! The advice of each difference, as tables: an order's events, the ERP's documents, and the step
 //! that an operator reads.
 
+use books::{bookkeeping, differences};
 use connector::erp::Capabilities;
 use model::body::Body;
 use model::booking::{Booking, Flaw, MissingSetting, Obstacle};
@@ -10,7 +11,7 @@ use model::ledger::{
 };
 use model::sale::Sale;
 use order_service::issues::{Answer, Issue, IssueCode, IssueList, OrderForm};
-use order_service::order::{bookkeeping, decision, differences, questions};
+use order_service::order::{decision, questions};
 use serde_json::{Value, json};
 
 pub(super) fn read<T: Body>(body: &Value) -> T {

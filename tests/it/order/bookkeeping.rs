@@ -6,6 +6,11 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use books::checks::check::Ours;
+use books::checks::plan;
+use books::differences::{Advice, advice};
+use books::queries::due_checks;
+use books::reconcile::{Event, Reconciler};
 use connector::erp::{Gateway, MessageType, Outgoing, Verification};
 use connector::{Failure, Receipt};
 use model::ledger::DocumentKind;
@@ -16,14 +21,9 @@ use model::sale::{
 use order_service::db::{Db, Pool, Timestamp};
 use order_service::idempotency::Retention;
 use order_service::issues;
-use order_service::order::differences::{Advice, advice};
 use order_service::outbox::State;
 use order_service::store::connection::{self, Destination};
 use order_service::store::shop::OrderKey;
-use order_service::workers::erp_sync::check::Ours;
-use order_service::workers::erp_sync::plan;
-use order_service::workers::erp_sync::queries::due_checks;
-use order_service::workers::reconcile::{Event, Reconciler};
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -516,7 +516,7 @@ on_either_database! {
             model::booking::Obstacle::MailFailed { number: "RINV/1".to_owned() },
         ];
         let (_, ours) = order.load(None);
-        let text = order_service::order::bookkeeping::issues(&obstacles, &ours.facts.ledger, &sale)[0].text();
+        let text = books::bookkeeping::issues(&obstacles, &ours.facts.ledger, &sale)[0].text();
         assert!(text.contains("no valid e-mail address") && text.contains("failed or bounced"), "{text}");
     }
 

@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use ::inbox::plan as inbox;
 use ::inbox::plan::{OurOrder, ShopFacts};
+use books::bookkeeping::BookkeepingProgress;
+use books::checks::plan as erp;
+use books::differences;
 use connector::erp::Capabilities;
 use connector::shop::{ShopPayment, ShopRefund, Snapshot, Stage};
 use model::body::Body;
@@ -16,10 +19,7 @@ use model::order::Order;
 use model::refund::Refund;
 use model::sale::{ErpId, Sale as ErpSale, SaleLine, SaleShipment, SaleStatus, ShippedPart};
 use order_service::db::Timestamp;
-use order_service::order::bookkeeping::BookkeepingProgress;
-use order_service::order::differences;
 use order_service::store::order::Status;
-use order_service::workers::erp_sync::plan as erp;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 

@@ -1,10 +1,10 @@
 //! An ERP that is restored from a backup gives the number of a lost parcel to its next one.
 
+use books::checks::plan::{self, Action, SaleFacts};
 use connector::erp::mapping::Mappings;
 use model::ledger::{Ledger, LedgerEvent, StateEvent};
 use model::sale::{ErpId, Sale, SaleLine, SaleShipment, ShippedPart};
 use model::time::Timestamp;
-use order_service::workers::erp_sync::plan::{self, Action, SaleFacts};
 use serde_json::json;
 
 use super::advice::read;

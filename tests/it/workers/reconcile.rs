@@ -4,10 +4,10 @@ use std::process::Output;
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
+use books::reconcile::{Event, Finding, FindingKind, Reconciler, Summary};
 use connector::erp::{Gateway, Listed, Listing, MessageType, Outgoing, Verification};
 use connector::{Failure, Receipt};
 use order_service::db::{self, Pool};
-use order_service::workers::reconcile::{Event, Finding, FindingKind, Reconciler, Summary};
 use serde_json::{Value, json};
 use support::database::Database;
 use support::erp::{FakeErp, Step};

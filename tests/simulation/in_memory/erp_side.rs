@@ -1,5 +1,8 @@
 //! The service's side of the ERP: the relay, the bookkeeping and the poll.
 
+use books::bookkeeping::{self, BookkeepingProgress, RecordedRefund, RecordingTimes};
+use books::checks::plan::{self, Action, SaleFacts};
+use books::differences;
 use connector::erp::MessageType;
 use connector::erp::bookkeeping::{BookkeepingRequest, InvoiceWhen};
 use connector::erp::mapping::Mappings;
@@ -8,11 +11,6 @@ use model::comparison::{AttributedMoney, Comparison, CustomerOrder, attribute};
 use model::ledger::{Ledger, LedgerEvent, StateEvent};
 use model::sale::Sale;
 use order_service::id::OrderId;
-use order_service::order::bookkeeping::{
-    self, BookkeepingProgress, RecordedRefund, RecordingTimes,
-};
-use order_service::order::differences;
-use order_service::workers::erp_sync::plan::{self, Action, SaleFacts};
 use rust_decimal::Decimal;
 
 use super::{Bug, Message, Service};

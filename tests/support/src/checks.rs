@@ -1,5 +1,7 @@
 //! Orders that are compared with figures which the test chooses, in place of an ERP's.
 
+use books::bookkeeping::BookkeepingProgress;
+use books::differences;
 use model::comparison::{ComparisonContext, compare};
 use model::ledger::DocumentKind;
 use model::sale::{
@@ -9,8 +11,7 @@ use model::sale::{
 use order_service::connectors;
 use order_service::db::Db;
 use order_service::issues::of_erp;
-use order_service::order::bookkeeping::BookkeepingProgress;
-use order_service::order::{differences, ledger};
+use order_service::order::ledger;
 use order_service::store::connection::{Connection, Destination};
 use order_service::store::order;
 use order_service::store::order_check::{self, Check, Verdict};

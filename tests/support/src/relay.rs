@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use books::checks::ErpPoller;
 use order_service::commands::{Command, CommandRequest, Service};
 use order_service::config::{Config, Secrets};
 use order_service::db::{Db, Pool, Pools};
@@ -12,7 +13,6 @@ use order_service::outbox::{Leased, Queue};
 use order_service::store::api_key::internal;
 use order_service::store::connection::{Connection, Destination};
 use order_service::telemetry::metrics::{Metrics, PoolConnections};
-use order_service::workers::erp_sync::ErpPoller;
 use order_service::workers::relay::lease::{self, LeasePolicy};
 use order_service::workers::relay::{self, Relay};
 use serde_json::Value;

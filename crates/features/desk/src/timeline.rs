@@ -57,7 +57,7 @@ impl Line {
 const QUEUEING_COMMANDS: [&str; 2] = ["orders.settle", "orders.announce_rejection"];
 
 /// The clients that are parts of the service, and mean nothing to a clerk.
-const OWN_CLIENTS: [&str; 2] = ["erp/poll", order_service::workers::reconcile::CLIENT_ID];
+const OWN_CLIENTS: [&str; 2] = ["erp/poll", books::reconcile::CLIENT_ID];
 
 /// Errors that an operation gets after its command was accepted. The attempt, cancellation or
 /// decision that caused them has its own entry.

@@ -2,13 +2,13 @@
 
 use std::process::ExitCode;
 
+use books::checks::ErpPoller;
 use clap::{Args, Subcommand};
 use connector::erp::bookkeeping::{self, Bookkeeping};
 use order_service::config::Config;
 use order_service::db::{Db, rfc3339};
 use order_service::id::TenantId;
 use order_service::store::connection::{Connection, Destination, find};
-use order_service::workers::erp_sync::ErpPoller;
 
 use super::reconcile::{self, Reconcile};
 use super::{CliError, connection, open_existing, print_changes, report};

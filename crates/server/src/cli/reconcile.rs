@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal, Write, stderr, stdout};
 use std::process::ExitCode;
 
+use books::reconcile::{Event, Finding, Reconciler, Summary};
 use chrono::{DateTime, NaiveDate, NaiveTime};
 use clap::Args;
 use connector::erp::sandbox;
@@ -11,7 +12,6 @@ use order_service::config::Config;
 use order_service::db::{Pool, Timestamp};
 use order_service::id::TenantId;
 use order_service::store::connection::{self, Destination};
-use order_service::workers::reconcile::{Event, Finding, Reconciler, Summary};
 
 use super::{CliError, hint, open_existing, printable};
 use crate::app;

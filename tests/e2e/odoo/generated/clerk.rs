@@ -1,23 +1,23 @@
 //! A clerk who does what an issue advises, in the shop or in Odoo. Only work that the service cannot
 //! see is followed by closing the issue; the others must end by themselves.
 
+use books::differences::{self, Advice};
 use model::comparison::{Comparison, Difference, DifferenceKind};
 use model::ledger::{Ledger, Stop};
 use order_service::db::Db;
 use order_service::id::OrderId;
-use order_service::order::differences::{self, Advice};
 use order_service::order::ledger;
 use order_service::store::{order, order_check};
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
+use support::relay::relay_config;
+use support::world::TENANT;
 
 use super::generator::{ErpEdit, Event, Webhook};
 use super::money::{Booking, Movement};
 use super::play::Play;
 use super::sale::Sale;
 use super::shop::{NAMES, Shop, Status};
-use support::relay::relay_config;
-use support::world::TENANT;
 
 /// These come first, because they decide whether goods may leave.
 const URGENT: [&str; 4] = [

@@ -1,16 +1,16 @@
 //! How often a process that keeps running reads a sale, and that saving reads loses no change.
 
+use books::checks::ErpPoller;
 use chrono::TimeDelta;
 use order_service::commands::Service;
 use order_service::db::{Pools, Timestamp};
-use order_service::workers::erp_sync::ErpPoller;
 use serde_json::{Value, json};
-
-use super::{connect, days_ago, sale, sell, sell_and_check};
 use support::odoo::FakeOdoo;
 use support::relay::{ManualRelay, relay_config};
 use support::scripted::Action;
 use support::world::{World, on_both_databases, on_either_database};
+
+use super::{connect, days_ago, sale, sell, sell_and_check};
 
 /// A poller that remembers its earlier polls.
 struct Process<'a> {

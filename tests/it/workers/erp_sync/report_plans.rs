@@ -1,12 +1,12 @@
 //! What each combination of a report's sections leads to. These tests need no database.
 
+use books::checks::plan::{Action, SaleFacts, plan};
 use connector::erp::mapping::Mappings;
 use model::body::Body;
 use model::comparison::{Figure, RecordedPayment};
 use model::json;
 use model::ledger::{Ledger, LedgerEvent, StateEvent};
 use model::sale::report::SaleReport;
-use order_service::workers::erp_sync::plan::{Action, SaleFacts, plan};
 use serde_json::{Value, json};
 
 fn body<T: Body>(value: &Value) -> T {

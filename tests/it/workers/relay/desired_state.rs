@@ -3,11 +3,11 @@
 
 use std::cell::Cell;
 
+use books::reconcile::reexport::{ReexportRequest, reexport};
 use order_service::db::Db;
 use order_service::order::erase::EraseTarget;
+use order_service::outbox::restored::mark_outcomes_unknown;
 use order_service::store::connection::{Connection, Destination};
-use order_service::workers::reconcile::reexport::{ReexportRequest, reexport};
-use order_service::workers::reconcile::restored::mark_outcomes_unknown;
 use order_service_server::erasure::erase;
 use reqwest::Method;
 use serde_json::{Value, json};

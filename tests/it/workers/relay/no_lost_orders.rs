@@ -5,13 +5,11 @@
 use std::collections::HashSet;
 
 use order_service::db::Db;
-use order_service::workers::reconcile::restored;
+use order_service::outbox::restored;
 use proptest::prelude::*;
 use proptest::test_runner::{TestCaseError, TestError};
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use crate::commands::model::{runner, with_fixture};
 use support::database::Database;
 use support::erp::{FakeErp, Step as Response};
 use support::http::{Caller, send};
@@ -19,6 +17,8 @@ use support::relay::{
     ManualRelay, connect_on, connect_to_none_on, end_settle_window_on, make_due_on,
 };
 use support::world::{World, issue_api_key, on_either_database};
+
+use crate::commands::model::{runner, with_fixture};
 
 /// Sequences of a full run, on each database.
 const SEQUENCES: u32 = 25;

@@ -17,17 +17,17 @@ use std::time::Duration;
 
 use connector::Failure;
 use connector::erp::{Gateway, Report, ReportRequest};
+use order_service::db::{DbError, Timestamp};
+use order_service::order::lifecycle;
+use order_service::outbox::Queue;
+use order_service::store::connection::Destination;
+use order_service::workers::relay;
 use tokio::time::{Instant, sleep_until};
 
 use super::check::{self, Unchecked};
 use super::perform::{Performer, SaleRead};
-use super::queries::due_checks::{self, DueCheck};
 use super::reading_list::Reason;
-use crate::db::{DbError, Timestamp};
-use crate::order::lifecycle;
-use crate::outbox::Queue;
-use crate::store::connection::Destination;
-use crate::workers::relay;
+use crate::queries::due_checks::{self, DueCheck};
 
 /// How many checks are taken from the queue at a time. A new request waits for one batch at most.
 const BATCH: i64 = 5;

@@ -15,21 +15,22 @@ use model::json;
 use model::ledger::{DocumentKind, Ledger};
 use model::refund::ReturnedVia;
 use model::sale::{DocumentOrigin, ErpId, MoneyOrigin, Sale, payout_name};
+use order_service::db::schema::outbox;
+use order_service::db::{Db, DbError, Timestamp};
+use order_service::id::TenantId;
+use order_service::idempotency::{Retention, operation};
+use order_service::issues::{Issue, IssueCode};
+use order_service::on_db;
+use order_service::order::decision;
+use order_service::order::lifecycle::Sender;
+use order_service::order::money_issues::{self, format_money};
+use order_service::outbox::{Kind, State};
+use order_service::store::order::OrderRow;
+use order_service::store::{payment, refund, shipment};
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
-use super::lifecycle::Sender;
-use super::money_issues::{self, format_money};
-use super::{decision, digest_input, tax_issues};
-use crate::db::schema::outbox;
-use crate::db::{Db, DbError, Timestamp};
-use crate::id::TenantId;
-use crate::idempotency::{Retention, operation};
-use crate::issues::{Issue, IssueCode};
-use crate::on_db;
-use crate::outbox::{Kind, State};
-use crate::store::order::OrderRow;
-use crate::store::{payment, refund, shipment};
+use super::{digest_input, tax_issues};
 
 /// The kind of the message that carries a [`BookkeepingRequest`].
 const BOOKKEEPING: Kind = Kind::Erp(MessageType::BookkeepingDue);

@@ -1,11 +1,11 @@
 //! Pure functions that compare one of our orders with what the ERP reports about it.
 
 use connector::erp::Listed;
+use order_service::store::order::Status;
 
 use super::books::ComparedSale;
 use super::local::Order;
-use crate::store::order::Status;
-use crate::workers::reconcile::reexport::ExportState;
+use super::reexport::ExportState;
 
 /// The result of comparing one order.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -151,7 +151,7 @@ fn total_difference(order: &Order, listed: &Listed) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::workers::reconcile::local::Position;
+    use crate::reconcile::local::Position;
     use model::money::exact;
 
     fn local(status: Status) -> Order {

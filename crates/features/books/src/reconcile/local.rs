@@ -5,15 +5,15 @@ use std::collections::HashMap;
 use connector::erp::{MessageType, message};
 use diesel::prelude::*;
 use model::json::{self, Json};
+use order_service::db::schema::{order_lines, orders, outbox};
+use order_service::db::{self, Db, DbError};
+use order_service::id::{OrderId, TenantId};
+use order_service::on_db;
+use order_service::outbox::Kind;
+use order_service::store::order::{self, Identity, Status, identity};
 use rust_decimal::Decimal;
 
-use crate::db::schema::{order_lines, orders, outbox};
-use crate::db::{self, Db, DbError};
-use crate::id::{OrderId, TenantId};
-use crate::on_db;
-use crate::outbox::Kind;
-use crate::store::order::{self, Identity, Status, identity};
-use crate::workers::reconcile::reexport::{ExportState, export_states};
+use super::reexport::{ExportState, export_states};
 
 /// A keyset pagination cursor over a tenant's orders.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,11 +5,11 @@ use model::booking::{Flaw, MissingSetting};
 use model::comparison::{Comparison, Difference, DifferenceKind};
 use model::ledger::{DocumentKind, Ledger};
 use model::tax::TaxByRate;
+use order_service::issues::{Choice, Issue, IssueCode};
+use order_service::order::money_issues::format_money;
 use rust_decimal::Decimal;
 
 use super::advice::AdviceText;
-use super::money_issues::format_money;
-use crate::issues::{Choice, Issue, IssueCode};
 
 /// A sentence with the figures of a difference in tax.
 pub(super) fn state_figures(difference: &Difference, ledger: &Ledger) -> Option<String> {
@@ -227,7 +227,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::order::differences::issues_of;
+    use crate::differences::issues_of;
 
     fn parse<T: Body>(text: &str) -> T {
         T::parse(&model::json::parse(text.as_bytes()).unwrap()).unwrap()

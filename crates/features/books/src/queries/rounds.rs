@@ -6,14 +6,14 @@ use std::time::Duration;
 use diesel::dsl::sql;
 use diesel::prelude::*;
 use diesel::sql_types::Bool;
-
-use super::poll::is_due;
-use super::{Connection, Destination};
-use crate::db::schema::connections::{
+use order_service::db::schema::connections::{
     destination, kind, next_poll_at, paused_at, poll_error, table,
 };
-use crate::db::{Db, DbError, Timestamp};
-use crate::on_db;
+use order_service::db::{Db, DbError, Timestamp};
+use order_service::on_db;
+use order_service::store::connection::{Connection, Destination};
+
+use super::poll::is_due;
 
 /// The shortest time between the starts of two rounds.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -76,7 +76,7 @@ pub fn end(
 
     let row = table.find((&erp.tenant_id, Destination::Erp));
     on_db!(db, conn => diesel::update(row.filter(kind.eq(&erp.kind)))
-        .set((next_poll_at.eq(next_round), poll_error.eq(error.map(super::outcome::storable))))
+        .set((next_poll_at.eq(next_round), poll_error.eq(error.map(order_service::store::connection::outcome::storable))))
         .execute(conn))?;
     Ok(())
 }

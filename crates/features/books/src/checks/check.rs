@@ -12,24 +12,25 @@ use model::comparison::{
 use model::ledger::Ledger;
 use model::payment::Payment;
 use model::sale::Sale;
+use order_service::connectors;
+use order_service::db::{self, Db, DbError, Timestamp};
+use order_service::id::TenantId;
+use order_service::idempotency::Retention;
+use order_service::issues::{self, Issue, IssueCode, IssueList, of_connection, of_erp};
+use order_service::order::ledger;
+use order_service::order::lifecycle::{self, ErpBacklog, Sender};
+use order_service::store::connection::{self, Connection, Destination};
+use order_service::store::order::{self, OrderRow};
+use order_service::store::order_check::{self, Check, RECENT, STAFF, Verdict};
+use order_service::store::payment;
+use order_service::store::shipment::{self, ShipmentRow};
+use order_service::store::shop::OrderKey;
 
 use super::plan::{self, SaleFacts};
-use super::queries::due_checks::{self, DueCheck};
 use super::schedule::{self, DAILY, SOON, Watch};
-use crate::connectors;
-use crate::db::{self, Db, DbError, Timestamp};
-use crate::id::TenantId;
-use crate::idempotency::Retention;
-use crate::issues::{self, Issue, IssueCode, IssueList, of_connection, of_erp};
-use crate::order::bookkeeping::{self, BookkeepingProgress, ComparedOrder, RecordingTimes};
-use crate::order::lifecycle::{self, ErpBacklog, Sender};
-use crate::order::{differences, ledger};
-use crate::store::connection::{self, Connection, Destination};
-use crate::store::order::{self, OrderRow};
-use crate::store::order_check::{self, Check, RECENT, STAFF, Verdict};
-use crate::store::payment;
-use crate::store::shipment::{self, ShipmentRow};
-use crate::store::shop::OrderKey;
+use crate::bookkeeping::{self, BookkeepingProgress, ComparedOrder, RecordingTimes};
+use crate::differences;
+use crate::queries::due_checks::{self, DueCheck};
 
 /// What we had stored about a sale, just after reading it.
 pub struct Ours {

@@ -24,24 +24,23 @@ use std::time::Duration;
 
 use connector::erp::Gateway;
 use connector::erp::changes::PAGE;
+use order_service::commands::Service;
+use order_service::config::Config;
+use order_service::connectors::{self, Gateways};
+use order_service::db::{Db, DbError, Pools, Timestamp};
+use order_service::id::TenantId;
+use order_service::store::api_key::internal;
+use order_service::store::connection::Connection;
+use order_service::store::order;
+use order_service::store::order_check::{self, RECENT};
+use order_service::workers;
 
-use crate::commands::Service;
-use crate::config::Config;
-use crate::connectors::{self, Gateways};
-use crate::db::{Db, DbError, Pools, Timestamp};
-use crate::id::TenantId;
-use crate::store::api_key::internal;
-use crate::store::connection::{self, Connection, poll};
-use crate::store::order;
-use crate::store::order_check::{self, RECENT};
-use crate::workers;
-use crate::workers::erp_sync::queries::due_checks;
+use crate::queries::{due_checks, poll};
 
 pub mod check;
 mod listing;
 mod perform;
 pub mod plan;
-pub mod queries;
 mod reading_list;
 mod rounds;
 mod schedule;
@@ -157,7 +156,7 @@ impl ErpPoller {
         let reads = &self.pools.reads;
         reads
             .run(move |db| {
-                let mut due = connection::rounds::due(db, &polled_kinds)?;
+                let mut due = crate::queries::rounds::due(db, &polled_kinds)?;
                 due.retain(connectors::reports_on_request);
 
                 due.extend(poll::due(db, &polled_kinds)?);
@@ -179,7 +178,7 @@ impl ErpPoller {
         let writes = &self.pools.writes;
 
         let claimant = erp.clone();
-        let claim = writes.run(move |db| connection::rounds::begin(db, &claimant));
+        let claim = writes.run(move |db| crate::queries::rounds::begin(db, &claimant));
         if !claim.await? {
             return Ok(());
         }
@@ -217,7 +216,7 @@ impl ErpPoller {
 
         let pause = pause.unwrap_or_default();
         writes
-            .run(move |db| connection::rounds::end(db, &erp, error.as_deref(), pause))
+            .run(move |db| crate::queries::rounds::end(db, &erp, error.as_deref(), pause))
             .await
     }
 

@@ -7,17 +7,17 @@ use connector::erp::changes::PAGE;
 use connector::erp::{Report, ReportRequest};
 use model::comparison::{Comparison, DifferenceKind};
 use model::sale::Sale;
+use order_service::connectors;
+use order_service::issues::Issue;
+use order_service::store::connection::{self, Connection, Destination};
+use order_service::store::order_check::Verdict;
 
 use super::local::Order;
 use super::lost_money::LostMoney;
 use super::{ReconcileError, Reconciler};
-use crate::connectors;
-use crate::issues::Issue;
-use crate::order::differences;
-use crate::store::connection::{self, Connection, Destination};
-use crate::store::order_check::Verdict;
-use crate::workers::erp_sync::check::Ours;
-use crate::workers::erp_sync::plan;
+use crate::checks::check::Ours;
+use crate::checks::plan;
+use crate::differences;
 
 /// The result for one sale.
 pub(super) struct ComparedSale {

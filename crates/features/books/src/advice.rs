@@ -9,10 +9,9 @@
 
 use model::comparison::{Comparison, Difference, DifferenceKind};
 use model::ledger::{Books, Document, DocumentKind, Fulfilment, Ledger, Stop};
+use order_service::issues::{Choice, OrderForm};
+use order_service::order::money_issues::format_money;
 use rust_decimal::Decimal;
-
-use super::money_issues::format_money;
-use crate::issues::{Choice, OrderForm};
 
 /// What an operator should do to end a difference. Each variant's comment says when it applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,15 +8,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use diesel::prelude::*;
-
-use crate::db::schema::{orders, outbox};
-use crate::db::{Db, DbError};
-use crate::id::{OrderId, TenantId};
-use crate::on_db;
-use crate::order::{ledger, lifecycle};
-use crate::outbox::{self as messages, Cause, Kind, State};
-use crate::store::audit_log::{self, Entry};
-use crate::store::order::{self, Change, Status};
+use order_service::db::schema::{orders, outbox};
+use order_service::db::{Db, DbError};
+use order_service::id::{OrderId, TenantId};
+use order_service::order::{ledger, lifecycle};
+use order_service::outbox::{Cause, Kind, State};
+use order_service::store::audit_log::{self, Entry};
+use order_service::store::order::{self, Change, Status};
+use order_service::{on_db, outbox as messages};
 
 /// How long to wait for a concurrent transaction that has locked the order.
 const LOCK_WAIT: Duration = Duration::from_secs(5);

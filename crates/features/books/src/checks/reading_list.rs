@@ -16,8 +16,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use connector::erp::changes::{Change, Concerns, Mark};
-
-use crate::db::Timestamp;
+use order_service::db::Timestamp;
 
 /// The longest that a transaction of the ERP is expected to take. Each poll lists the changes from
 /// this long before the previous poll.

@@ -11,11 +11,10 @@ use model::comparison::{
 use model::ledger::{Fulfilment, Ledger, LedgerEvent, Returns, StateEvent};
 use model::order::OrderLine;
 use model::sale::{MatchedLine, Sale, SaleLine, SaleShipment, Unreported};
+use order_service::id::OrderId;
+use order_service::issues::{Issue, IssueCode};
+use order_service::store::shipment::{self, Shipment, ShippedLine, Tracking};
 use rust_decimal::Decimal;
-
-use crate::id::OrderId;
-use crate::issues::{Issue, IssueCode};
-use crate::store::shipment::{self, Shipment, ShippedLine, Tracking};
 
 /// An order accepts no more shipments than this.
 const MAX_SHIPMENTS: usize = 100;

@@ -5,10 +5,10 @@ use std::time::Duration;
 use chrono::Timelike;
 use connector::Failure;
 use connector::erp::{ChangeQuery, Changes, Gateway};
+use order_service::db::Timestamp;
+use order_service::id::TenantId;
 
 use super::reading_list::{OVERLAP, ReadingList};
-use crate::db::Timestamp;
-use crate::id::TenantId;
 
 /// How far back the hourly list goes. A change shows up late after a slow commit, or on a replica.
 const LATE: Duration = Duration::from_hours(6);

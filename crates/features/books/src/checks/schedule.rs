@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::store::order_check::RECENT;
+use order_service::store::order_check::RECENT;
 
 /// The shortest wait between two routine checks.
 const SHORTEST: Duration = Duration::from_mins(1);

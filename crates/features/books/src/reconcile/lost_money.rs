@@ -11,19 +11,19 @@ use model::payment::Payment;
 use model::sale::{
     DocumentOrigin, MoneyBooking, MoneyOrigin, MoneyStatus, Sale, SaleMoney, payout_name,
 };
+use order_service::db::{self, Db, DbError, Timestamp};
+use order_service::id::TenantId;
+use order_service::issues::{IssueCode, IssueState};
+use order_service::order::lifecycle::{self, ErpBacklog, Sender};
+use order_service::order::money_issues::format_money;
+use order_service::store::audit_log::{self, Entry};
+use order_service::store::order::{self, OrderRow};
+use order_service::store::payment;
 use rust_decimal::Decimal;
 
 use super::CLIENT_ID;
-use crate::db::{self, Db, DbError, Timestamp};
-use crate::id::TenantId;
-use crate::issues::{IssueCode, IssueState};
-use crate::order::lifecycle::{self, ErpBacklog, Sender};
-use crate::order::money_issues::format_money;
-use crate::store::audit_log::{self, Entry};
-use crate::store::order::{self, OrderRow};
-use crate::store::payment;
-use crate::workers::erp_sync::check::Ours;
-use crate::workers::erp_sync::plan::{self, SaleFacts};
+use crate::checks::check::Ours;
+use crate::checks::plan::{self, SaleFacts};
 
 /// The money of one order that is to be sent again.
 #[derive(Clone, Debug)]

@@ -13,19 +13,17 @@ use std::collections::HashSet;
 use connector::erp::{Gateway, Listed, Listing, MessageType, Outgoing, Verification};
 use connector::{Failure, Receipt};
 use futures_util::future::join_all;
-
-use crate::db::{self, DbError, Pool};
-use crate::id::{OrderId, TenantId};
-use crate::order::ledger;
-use crate::store::order::Status;
-use crate::store::order_check;
+use order_service::db::{self, DbError, Pool};
+use order_service::id::{OrderId, TenantId};
+use order_service::order::ledger;
+use order_service::store::order::Status;
+use order_service::store::order_check;
 
 mod books;
 mod compare;
 mod local;
 mod lost_money;
 pub mod reexport;
-pub mod restored;
 
 use books::ComparedSale;
 use compare::Comparison;

@@ -7,18 +7,18 @@
 use model::comparison::{Comparison, Difference, DifferenceKind};
 use model::ledger::Ledger;
 use model::tolerance;
+use order_service::order::money_issues::format_money;
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
-use crate::order::money_issues::format_money;
-
 pub use super::advice::{Advice, advice};
 use super::bookkeeping::BookkeepingProgress;
-use super::{decision, digest_input, money_issues, tax_issues};
-use crate::issues::{Issue, IssueCode, IssueList, IssueState};
-use crate::store::order_check::Verdict;
+use super::{digest_input, tax_issues};
 use connector::erp::Capabilities;
 use model::money::Currency;
+use order_service::issues::{Issue, IssueCode, IssueList, IssueState};
+use order_service::order::{decision, money_issues};
+use order_service::store::order_check::Verdict;
 
 /// Begins the subject of a difference's issue. A stored issue without it names no gaps.
 const SUBJECT_PREFIX: &str = "gap:";
