@@ -6,11 +6,12 @@
 //! 1. [`api`] turns an HTTP request into a call of [`commands::Service::submit`].
 //! 2. [`idempotency::run`] claims the key, executes the command and stores the response, in one
 //!    transaction. A retry finds the claim and gets the stored response, byte for byte.
-//! 3. [`workers::relay`] delivers the messages that the command put into the [`outbox`].
+//! 3. [`outbox::relay`] delivers the messages that the command put into the [`outbox`].
 //!
 //! `docs/ARCHITECTURE.md` explains the design, and lists the modules in the order of their layers.
 
 pub mod api;
+pub mod background;
 pub mod commands;
 pub mod config;
 pub mod connectors;
@@ -23,7 +24,6 @@ pub mod outbox;
 pub mod problem;
 pub mod store;
 pub mod telemetry;
-pub mod workers;
 
 // For `text_enum!`, which expands to it in other crates.
 #[doc(hidden)]

@@ -71,7 +71,7 @@ impl Watch {
             self.poll_once(&pool).await;
             Ok::<(), std::convert::Infallible>(())
         };
-        crate::workers::every("operation watch", INTERVAL, work).await;
+        crate::background::every("operation watch", INTERVAL, work).await;
     }
 
     /// Reads the watched operations once, and wakes the clients of those that changed.

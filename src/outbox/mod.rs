@@ -1,12 +1,13 @@
 //! The tables `outbox` and `attempts`: every message to an ERP, a customer or a shop.
 //!
 //! A command writes its messages in its own transaction, so they exist only if it commits. The
-//! [relay](crate::workers::relay) delivers them.
+//! [`relay`] delivers them.
 
 pub mod attempt;
 mod enqueue;
 mod message;
 pub(crate) mod ordering;
+pub mod relay;
 pub mod restored;
 
 pub use enqueue::{

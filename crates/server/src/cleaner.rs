@@ -8,9 +8,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use order_service::background;
 use order_service::db::{Db, DbError, Pool};
 use order_service::telemetry::metrics::Metrics;
-use order_service::workers;
 
 mod sweep;
 
@@ -99,7 +99,7 @@ impl Cleaner {
             swept
         };
         tokio::time::sleep(interval).await;
-        workers::every("cleaner", interval, clean).await;
+        background::every("cleaner", interval, clean).await;
     }
 
     /// Deletes everything that is due now, and calls `seen` for each non-empty batch.

@@ -21,7 +21,7 @@ use order_service::store::order::{channels, debts};
 use order_service::store::{connection, shop};
 use order_service::telemetry::metrics::Metrics;
 use order_service::telemetry::metrics::gauge::{self, Gauge, Sample};
-use order_service::{on_db, outbox, workers};
+use order_service::{background, on_db, outbox};
 
 /// How often the gauges are refreshed.
 const INTERVAL: Duration = Duration::from_mins(1);
@@ -44,7 +44,7 @@ pub async fn run(pool: Pool, metrics: Arc<Metrics>) {
             .await
             .map(|samples| metrics.set_gauges(&samples))
     };
-    workers::every("metrics collector", INTERVAL, collect).await;
+    background::every("metrics collector", INTERVAL, collect).await;
 }
 
 /// Reads every gauge.

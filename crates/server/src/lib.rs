@@ -14,8 +14,8 @@ use order_service::api::{self, AppState};
 use order_service::commands::Service;
 use order_service::config::Config;
 use order_service::db::Pools;
+use order_service::outbox::relay::Relay;
 use order_service::telemetry::metrics::Metrics;
-use order_service::workers::relay::Relay;
 use stock_sync::StockSyncer;
 
 use crate::app::background::{Task, task};

@@ -7,7 +7,7 @@ use diesel::RunQueryDsl;
 use diesel::dsl::sql;
 use diesel::sql_types::Text;
 use order_service::db::Db;
-use order_service::workers::relay::due;
+use order_service::outbox::relay::due;
 use order_service_server::app::migrate;
 use serde_json::{Value, json};
 use support::database::{Database, Dialect};

@@ -9,12 +9,12 @@ use order_service::config::{Config, Secrets};
 use order_service::db::{Db, Pool, Pools};
 use order_service::idempotency::key::IdempotencyKey;
 use order_service::idempotency::response::Outcome;
+use order_service::outbox::relay::lease::{self, LeasePolicy};
+use order_service::outbox::relay::{self, Relay};
 use order_service::outbox::{Leased, Queue};
 use order_service::store::api_key::internal;
 use order_service::store::connection::{Connection, Destination};
 use order_service::telemetry::metrics::{Metrics, PoolConnections};
-use order_service::workers::relay::lease::{self, LeasePolicy};
-use order_service::workers::relay::{self, Relay};
 use serde_json::Value;
 
 use super::database::Database;

@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use connector::erp::Gateway;
 use connector::erp::changes::PAGE;
+use order_service::background;
 use order_service::commands::Service;
 use order_service::config::Config;
 use order_service::connectors::{self, Gateways};
@@ -33,7 +34,6 @@ use order_service::store::api_key::internal;
 use order_service::store::connection::Connection;
 use order_service::store::order;
 use order_service::store::order_check::{self, RECENT};
-use order_service::workers;
 
 use crate::queries::{due_checks, poll};
 
@@ -128,7 +128,7 @@ impl ErpPoller {
 
     /// Polls until the future is dropped. A slow ERP holds up no other.
     pub async fn run(self) {
-        workers::keyed(
+        background::keyed(
             "ERP poll",
             TICK,
             async || self.due().await,

@@ -22,7 +22,7 @@ use order_service::db::{Db, DbError, LOCK_WAIT, Pools};
 use order_service::problem::Problem;
 use order_service::store::api_key::{self, internal};
 use order_service::store::shop::{self, Shop};
-use order_service::{connectors, issues, workers};
+use order_service::{background, connectors, issues};
 
 use crate::queries::{event_queue, shop_poll};
 
@@ -87,15 +87,15 @@ impl Inbox {
         };
         let poll = async |shop: Shop| self.poll_shop(&shop).await;
         tokio::join!(
-            workers::keyed("inbox", self.tick, with_events_due, Shop::name, process),
-            workers::keyed(
+            background::keyed("inbox", self.tick, with_events_due, Shop::name, process),
+            background::keyed(
                 "shop poll",
                 POLL_TICK,
                 async || self.with_poll_due().await,
                 Shop::name,
                 poll
             ),
-            workers::every("issue recheck", RECHECK_TICK, async || self
+            background::every("issue recheck", RECHECK_TICK, async || self
                 .recheck_once()
                 .await),
         );

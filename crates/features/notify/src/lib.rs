@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 use connector::Failure;
 use connector::http::{Client, Peer, Request};
 use connector::outcome::{FailureKind, shortened};
+use order_service::background;
 use order_service::config::{Config, Secrets};
 use order_service::db::{Db, DbError, Pools, Timestamp};
 use order_service::id::TenantId;
 use order_service::issues::{self, health};
 use order_service::order::verdicts;
 use order_service::store::connection::{self, Connection, Destination};
-use order_service::workers;
 use smtp::{Email, Mailers, SMTP};
 
 pub mod plan;
@@ -66,7 +66,7 @@ impl Notifier {
     pub async fn run(self) {
         let due = async || self.pools.reads.run(recipients::due).await;
         let check = async |recipient: Recipient| self.check(recipient).await;
-        workers::keyed("notifications", TICK, due, Recipient::name, check).await;
+        background::keyed("notifications", TICK, due, Recipient::name, check).await;
     }
 
     /// Checks each recipient that is due, once.

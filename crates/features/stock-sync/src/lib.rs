@@ -19,6 +19,7 @@ use connector::erp::mapping::Mappings;
 use connector::shop::{ShopApi, ShopError};
 use connector::stock::{Catalogue, Figure, Figures, Ordered, Progress};
 use inbox::{Inbox, ShopApis};
+use order_service::background;
 use order_service::commands::Service;
 use order_service::config::Config;
 use order_service::connectors::{self, Gateways};
@@ -29,7 +30,6 @@ use order_service::store::connection::{self, Destination};
 use order_service::store::shop::stock_syncs::StockSync;
 use order_service::store::shop::{self, Shop};
 use order_service::store::stock::figures;
-use order_service::workers;
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
@@ -135,7 +135,7 @@ impl StockSyncer {
     pub async fn run(self) {
         let due = async || self.pools.reads.run(syncs::due).await;
         let round = async |sync: StockSync| self.round(sync).await;
-        workers::keyed("stock sync", TICK, due, StockSync::name, round).await;
+        background::keyed("stock sync", TICK, due, StockSync::name, round).await;
     }
 
     /// Runs each round that is due, once.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use actix_web::dev::Server;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
-use order_service::workers::relay::Relay;
+use order_service::outbox::relay::Relay;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::task::{AbortHandle, JoinSet};

@@ -22,10 +22,10 @@ use order_service::connectors::Gateways;
 use order_service::db::{self, Db, MigrateError, OpenError, Pool, Pools, Usage};
 use order_service::id::TenantId;
 use order_service::outbox;
+use order_service::outbox::relay::{self, Relay, ToShop};
 use order_service::store::api_key::{self, KeyError, SCOPES, last_use, session};
 use order_service::store::connection::{Connection, Destination, NO_ERP};
 use order_service::telemetry::metrics::{Metrics, PoolConnections, Role};
-use order_service::workers::relay::{self, Relay, ToShop};
 use smtp::Mailers;
 use tokio::sync::oneshot;
 
@@ -306,14 +306,14 @@ pub(crate) async fn housekeeping(state: web::Data<AppState>) {
         state.sign_ins.forget_idle();
         write_used_keys(&state).await
     };
-    order_service::workers::every("housekeeping", Duration::from_mins(1), work).await;
+    order_service::background::every("housekeeping", Duration::from_mins(1), work).await;
 }
 
 /// How often polls are scheduled for shops whose webhooks were missed.
 const MISSED_TICK: Duration = Duration::from_secs(1);
 
 pub(crate) async fn schedule_missed_polls(state: web::Data<AppState>) {
-    order_service::workers::every("missed webhooks", MISSED_TICK, async || {
+    order_service::background::every("missed webhooks", MISSED_TICK, async || {
         state.missed.write(&state.pools.writes).await
     })
     .await;

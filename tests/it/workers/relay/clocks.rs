@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use order_service::db::Db;
-use order_service::workers::relay::lease::LeasePolicy;
+use order_service::outbox::relay::lease::LeasePolicy;
 use serde_json::json;
-
 use support::erp::{FakeErp, Step};
 use support::relay::{
     ManualRelay, create, end_leases, lease_for_erp, make_due, operation, relay_config, shop_with,

@@ -4,15 +4,12 @@ use std::time::Duration;
 
 use order_service::commands::amend_order::AmendOrder;
 use order_service::db::Db;
+use order_service::outbox::relay::lease::{self, LeasePolicy};
+use order_service::outbox::relay::{RetryPlan, record};
 use order_service::outbox::{Queue, State};
 use order_service::store::connection::Destination;
 use order_service::store::connection::outcome::Failure;
-use order_service::workers::relay::lease::{self, LeasePolicy};
-use order_service::workers::relay::{RetryPlan, record};
 use serde_json::json;
-use tokio::net::TcpListener;
-
-use crate::workers::retention::{FORGOTTEN, age_where};
 use support::database::Database;
 use support::erp::{FakeErp, Step};
 use support::orders::with;
@@ -24,6 +21,9 @@ use support::relay::{
 use support::transaction::OpenTransaction;
 use support::wait::eventually;
 use support::world::{TENANT, World, on_both_databases, on_postgres};
+use tokio::net::TcpListener;
+
+use crate::workers::retention::{FORGOTTEN, age_where};
 
 const SOON: Duration = Duration::from_mins(3);
 const TERMS: LeasePolicy = LeasePolicy {

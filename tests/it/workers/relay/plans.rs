@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use order_service::db::Db;
-use order_service::workers::relay::due;
-use order_service::workers::relay::lease::LeasePolicy;
-
-use crate::workers::retention::clock_plus;
-use crate::workers::retention::plans::{PLAN_OF, plan, statements_of};
+use order_service::outbox::relay::due;
+use order_service::outbox::relay::lease::LeasePolicy;
 use support::database::{Database, Dialect};
 use support::relay::{erp_queue, lease_for_erp};
 use support::world::{World, on_both_databases};
+
+use crate::workers::retention::clock_plus;
+use crate::workers::retention::plans::{PLAN_OF, plan, statements_of};
 
 const TERMS: LeasePolicy = LeasePolicy {
     parallel: 4,

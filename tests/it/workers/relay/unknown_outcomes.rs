@@ -6,11 +6,9 @@ use std::time::Duration;
 use diesel::connection::SimpleConnection;
 use diesel::{Connection, PgConnection};
 use order_service::db::Db;
-use order_service::workers::relay::lease::LeasePolicy;
+use order_service::outbox::relay::lease::LeasePolicy;
 use serde_json::json;
 use support::database::Dialect;
-
-use crate::workers::retention::{FORGOTTEN, age_where};
 use support::erp::{FakeErp, Step};
 use support::ports::UNREACHABLE;
 use support::relay::{
@@ -20,6 +18,8 @@ use support::relay::{
 use support::transaction::{OpenTransaction, until_waiting};
 use support::wait::eventually;
 use support::world::{TENANT, World, on_either_database, on_postgres};
+
+use crate::workers::retention::{FORGOTTEN, age_where};
 
 const SOON: Duration = Duration::from_mins(3);
 const EVERYTHING: &[&str] = &[

@@ -19,9 +19,8 @@ use connector::Failure;
 use connector::erp::{Gateway, Report, ReportRequest};
 use order_service::db::{DbError, Timestamp};
 use order_service::order::lifecycle;
-use order_service::outbox::Queue;
+use order_service::outbox::{Queue, relay};
 use order_service::store::connection::Destination;
-use order_service::workers::relay;
 use tokio::time::{Instant, sleep_until};
 
 use super::check::{self, Unchecked};

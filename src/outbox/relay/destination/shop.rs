@@ -12,11 +12,11 @@ use model::json;
 
 use crate::connectors::{self, Gateways};
 use crate::db;
+use crate::outbox::relay::deliver::Transport;
+use crate::outbox::relay::policy::DeliveryPolicy;
 use crate::outbox::{Kind, Leased};
 use crate::store::connection::outcome::{Failure, Receipt};
 use crate::store::connection::{Connection, NO_ERP};
-use crate::workers::relay::deliver::Transport;
-use crate::workers::relay::policy::DeliveryPolicy;
 
 const ACCEPTED: Receipt = Receipt {
     erp_reference: None,

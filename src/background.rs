@@ -1,4 +1,4 @@
-//! Everything that runs in the background, and the two loops that it runs in.
+//! The two loops in which the relay and the features do their background work.
 //!
 //! Neither loop ends on an error: it is logged, and the work runs again at the next interval. So
 //! work must be safe to repeat, and safe to cancel at any `await`.
@@ -12,8 +12,6 @@ use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-
-pub mod relay;
 
 /// Runs `work` now, and again `interval` after each run has ended, until the future is dropped.
 pub async fn every<E: Display>(

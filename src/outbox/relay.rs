@@ -33,6 +33,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{sleep, timeout};
 
+use crate::background;
 use crate::config::Config;
 use crate::connectors::Gateways;
 use crate::db::{Db, DbError, Pool};
@@ -40,7 +41,6 @@ use crate::outbox::{Leased, Queue, ordering};
 use crate::store::connection::outcome::{self, Failure, Outcome};
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::trace::{self, Span, SpanKind, traceparent};
-use crate::workers;
 
 mod circuit_breaker;
 mod connect;
@@ -140,8 +140,8 @@ impl Relay {
         let due = async || self.pool.run(due::queues).await;
         let serve = async |queue: Queue| self.serve(&queue).await;
         tokio::select! {
-            () = workers::keyed_until(stop, "relay", pause, due, Queue::to_string, serve) => {}
-            () = workers::every("relay clock check", CLAMP_INTERVAL, async || self.clamp_due_times().await) => {}
+            () = background::keyed_until(stop, "relay", pause, due, Queue::to_string, serve) => {}
+            () = background::every("relay clock check", CLAMP_INTERVAL, async || self.clamp_due_times().await) => {}
         }
         // During a rolling deploy of a new secret, this process may have failed last, with the old
         // one.

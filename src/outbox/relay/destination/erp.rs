@@ -8,12 +8,12 @@ use connector::http::{Peer, response_timeout};
 
 use crate::connectors::Gateways;
 use crate::outbox::Leased;
+use crate::outbox::relay::deliver::Transport;
+use crate::outbox::relay::policy::DeliveryPolicy;
 use crate::store::connection::Connection;
 use crate::store::connection::outcome::{Failure, Receipt};
-use crate::workers::relay::deliver::Transport;
-use crate::workers::relay::policy::DeliveryPolicy;
 
-pub(in crate::workers::relay) struct ToErp(Box<dyn Gateway>);
+pub(in crate::outbox::relay) struct ToErp(Box<dyn Gateway>);
 
 impl ToErp {
     pub(super) fn open(gateways: &Gateways, connection: &Connection) -> Result<ToErp, Failure> {

@@ -195,9 +195,9 @@ mod tests {
     use super::*;
     use crate::outbox::Leased;
     use crate::outbox::State::{DeadLetter, Delivered, Rejected, Waiting, Withdrawn};
+    use crate::outbox::relay::report::{Report, Uncertainty};
     use crate::store::connection::Destination;
     use crate::store::connection::outcome::Receipt;
-    use crate::workers::relay::report::{Report, Uncertainty};
 
     const HOUR: u64 = 3_600;
 

@@ -8,12 +8,12 @@ use connector::erp::Verification;
 use smtp::{Email, Mailer, Mailers};
 
 use crate::outbox::Leased;
+use crate::outbox::relay::deliver::Transport;
+use crate::outbox::relay::policy::DeliveryPolicy;
 use crate::store::connection::Connection;
 use crate::store::connection::outcome::{Failure, Receipt};
-use crate::workers::relay::deliver::Transport;
-use crate::workers::relay::policy::DeliveryPolicy;
 
-pub(in crate::workers::relay) struct ToMail(Mailer);
+pub(in crate::outbox::relay) struct ToMail(Mailer);
 
 impl ToMail {
     pub(super) fn open(mailers: &Mailers, connection: &Connection) -> Result<ToMail, Failure> {
@@ -22,7 +22,7 @@ impl ToMail {
 }
 
 /// A mail in one attempt.
-pub(in crate::workers::relay) struct Mail {
+pub(in crate::outbox::relay) struct Mail {
     email: Email,
     /// Whether the server has asked for the content. Before that it has nothing to deliver.
     has_started_data: AtomicBool,
