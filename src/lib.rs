@@ -19,7 +19,7 @@ pub mod db;
 pub mod id;
 pub mod idempotency;
 pub mod issues;
-pub mod order;
+pub mod orders;
 pub mod outbox;
 pub mod problem;
 pub mod store;

@@ -15,9 +15,9 @@ use super::http::reader::Reader;
 use crate::commands::named_order::MAX_REFERENCE;
 use crate::db::{Db, DbError};
 use crate::id::TenantId;
-use crate::order::verdicts::{self, Checking};
+use crate::orders::rows::order_check::queue;
+use crate::orders::verdicts::{self, Checking};
 use crate::problem::{Code, Problem};
-use crate::store::order_check::queue;
 
 /// Each reference is a write, for which the request holds a database connection.
 const MAX_REFERENCES: usize = 100;

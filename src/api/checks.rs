@@ -17,10 +17,10 @@ use super::http::error::ApiError;
 use super::http::reader::{Reader, json_response, to_json};
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
-use crate::order::verdicts::{self, Checking};
+use crate::orders::rows::order::{self, order_path};
+use crate::orders::rows::order_check::Verdict;
+use crate::orders::verdicts::{self, Checking};
 use crate::problem::{Code, Links};
-use crate::store::order::{self, order_path};
-use crate::store::order_check::Verdict;
 
 /// Compare an order with the ERP
 ///

@@ -14,15 +14,15 @@ use super::http::reader::{Reader, json_response, to_json};
 use crate::db;
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::operation::Status;
-use crate::order::history::{self, EventData, HistoryEvent};
+use crate::orders::history::{self, EventData, HistoryEvent};
+use crate::orders::rows::order::order_path;
+use crate::orders::rows::payment::Payment;
+use crate::orders::rows::refund::Refund;
+use crate::orders::rows::shipment::Shipment;
 use crate::problem::{Code, Links};
 use crate::store::audit_log::Decision;
 use crate::store::connection::outcome::Outcome;
 use crate::store::mail;
-use crate::store::order::order_path;
-use crate::store::payment::Payment;
-use crate::store::refund::Refund;
-use crate::store::shipment::Shipment;
 
 /// Get the history of an order
 ///

@@ -29,10 +29,10 @@ use crate::idempotency::response::operation_path;
 use crate::issues::dead_letters::DeadLetter;
 use crate::issues::{self, OpenIssue, StoredIssue};
 use crate::on_db;
+use crate::orders::rows::order::excerpt::excerpt;
+use crate::orders::rows::order::{self, order_path};
 use crate::problem::Links;
 use crate::store::connection::outcome::Outcome;
-use crate::store::order::excerpt::excerpt;
-use crate::store::order::{self, order_path};
 
 /// List the issues
 ///

@@ -19,10 +19,10 @@ use super::state::AppState;
 use crate::commands::send_message::{SendMessage, message_path};
 use crate::db;
 use crate::idempotency::response::operation_path;
+use crate::orders::rows::order::order_path;
 use crate::problem::{Code, Links};
 use crate::store::mail::template::{Locale, Template};
 use crate::store::mail::{self, Status};
-use crate::store::order::order_path;
 
 /// Email the customer of an order
 ///

@@ -37,8 +37,8 @@ use crate::idempotency::claim;
 use crate::idempotency::operation::{Status, retained};
 use crate::idempotency::response::operation_path;
 use crate::issues::dead_letters::UNRESOLVED;
+use crate::orders::rows::order::order_path;
 use crate::problem::{Code, Links, Problem};
-use crate::store::order::order_path;
 use crate::{after_cursor, on_db, up_to_cursor};
 
 mod delivery;

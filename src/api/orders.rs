@@ -46,11 +46,11 @@ use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::response::operation_path;
 use crate::on_db;
-use crate::order::ledger;
+use crate::orders::ledger;
+use crate::orders::rows::order::{self, Fulfilment, PaymentStatus, Status, order_path};
+use crate::orders::rows::order_check::Verdict;
+use crate::orders::rows::shipment::{self, ShipmentRow};
 use crate::problem::{Code, Links};
-use crate::store::order::{self, Fulfilment, PaymentStatus, Status, order_path};
-use crate::store::order_check::Verdict;
-use crate::store::shipment::{self, ShipmentRow};
 
 /// Create an order
 ///

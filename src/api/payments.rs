@@ -22,9 +22,9 @@ use crate::commands::create_payment::{CreatePayment, payment_path};
 use crate::commands::reverse_payment::ReversePayment;
 use crate::db::{self, DbError};
 use crate::idempotency::response::operation_path;
+use crate::orders::rows::order::order_path;
+use crate::orders::rows::payment::{self, Payment};
 use crate::problem::{Code, Links};
-use crate::store::order::order_path;
-use crate::store::payment::{self, Payment};
 
 /// Record a payment
 ///

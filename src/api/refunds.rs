@@ -28,10 +28,10 @@ use crate::commands::withdraw_refund::WithdrawRefund;
 use crate::db::{self, Db, DbError};
 use crate::id::TenantId;
 use crate::idempotency::response::operation_path;
-use crate::order::ledger;
+use crate::orders::ledger;
+use crate::orders::rows::order::order_path;
+use crate::orders::rows::refund::{self, Refund, RefundRow};
 use crate::problem::{Code, Links};
-use crate::store::order::order_path;
-use crate::store::refund::{self, Refund, RefundRow};
 
 /// Record a refund
 ///

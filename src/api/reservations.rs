@@ -18,8 +18,8 @@ use crate::commands::create_reservation::{CreateReservation, reservation_path};
 use crate::commands::release_reservation::ReleaseReservation;
 use crate::db;
 use crate::idempotency::response::operation_path;
+use crate::orders::rows::order::order_path;
 use crate::problem::{Code, Links};
-use crate::store::order::order_path;
 use crate::store::stock::reservation::{self, ReservationState};
 
 /// Reserve stock

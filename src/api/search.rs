@@ -10,9 +10,9 @@ use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::claim;
 use crate::idempotency::operation::retained;
-use crate::order::verdicts::{self, Checking, Window};
-use crate::store::order::{Fulfilment, PaymentStatus, Status, debts, names};
-use crate::store::order_check::Verdict;
+use crate::orders::rows::order::{Fulfilment, PaymentStatus, Status, debts, names};
+use crate::orders::rows::order_check::Verdict;
+use crate::orders::verdicts::{self, Checking, Window};
 use crate::{after_cursor, on_db, up_to_cursor};
 
 /// Whose operations and idempotency keys a search may use.

@@ -24,9 +24,9 @@ use crate::commands::create_shipment::{CreateShipment, shipment_path};
 use crate::commands::track_shipment::TrackShipment;
 use crate::db::{self, DbError};
 use crate::idempotency::response::operation_path;
+use crate::orders::rows::order::order_path;
+use crate::orders::rows::shipment::{self, Shipment, ShipmentRow};
 use crate::problem::{Code, Links};
-use crate::store::order::order_path;
-use crate::store::shipment::{self, Shipment, ShipmentRow};
 
 /// Record a shipment
 ///

@@ -17,10 +17,10 @@ use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::order::Update;
+use crate::orders::Update;
+use crate::orders::rows::order::{self, OrderRow};
 use crate::outbox;
 use crate::problem::{Code, Problem};
-use crate::store::order::{self, OrderRow};
 
 /// The new content of an exported order, and the version that it is based on.
 #[derive(Clone, Debug)]

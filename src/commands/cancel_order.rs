@@ -14,11 +14,11 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::operation;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::order::{Update, lifecycle};
+use crate::orders::rows::order::{CancelledBy, OrderRow, Status};
+use crate::orders::{Update, lifecycle};
 use crate::outbox;
 use crate::problem::{Code, Problem};
 use crate::store::connection;
-use crate::store::order::{CancelledBy, OrderRow, Status};
 use crate::store::stock::reservation;
 
 /// Every declined cancellation leaves an outbox message. Other commands stop at half this limit, so

@@ -11,9 +11,9 @@ use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::order::{Update, lifecycle};
+use crate::orders::rows::order::{OrderRow, Status};
+use crate::orders::{Update, lifecycle};
 use crate::problem::Problem;
-use crate::store::order::{OrderRow, Status};
 use crate::store::stock::reservation;
 
 /// The order that was cancelled in the ERP.

@@ -14,8 +14,8 @@ use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
+use crate::orders::rows::order;
 use crate::problem::Problem;
-use crate::store::order;
 
 /// The corrected address, and the version of the order that it is based on.
 #[derive(Clone, Debug)]

@@ -9,8 +9,8 @@ use super::{Command, Method, Spec};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
+use crate::orders::rows::order::Fulfilment;
 use crate::problem::{Code, Problem};
-use crate::store::order::Fulfilment;
 
 model::body! {
     /// The order whose sale the ERP has cancelled.

@@ -12,9 +12,9 @@ use crate::idempotency::RequestContext;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
+use crate::orders::rows::order::{self, NewOrder, Status};
 use crate::outbox;
 use crate::problem::Problem;
-use crate::store::order::{self, NewOrder, Status};
 
 /// The order to create. It is boxed because it takes a kilobyte, which every future that holds it
 /// would copy.

@@ -9,10 +9,10 @@ use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::order::Update;
+use crate::orders::Update;
+use crate::orders::rows::order::OrderRow;
+use crate::orders::rows::payment::{self, Payment, PaymentRow};
 use crate::problem::{Code, Links, Problem};
-use crate::store::order::OrderRow;
-use crate::store::payment::{self, Payment, PaymentRow};
 
 /// The payment to record.
 #[derive(Clone, Debug)]

@@ -11,11 +11,11 @@ use crate::id::{OrderId, TenantId};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::order::{Update, ledger, lifecycle};
+use crate::orders::rows::order::OrderRow;
+use crate::orders::rows::refund::{self, Refund, RefundRow};
+use crate::orders::{Update, ledger, lifecycle};
 use crate::outbox;
 use crate::problem::{Code, Links, Problem};
-use crate::store::order::OrderRow;
-use crate::store::refund::{self, Refund, RefundRow};
 
 /// Limits per order, because each message to the ERP repeats all earlier refunds.
 const MAX_REFUNDS: usize = 100;

@@ -11,8 +11,8 @@ use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
+use crate::orders::rows::order::Status;
 use crate::problem::{Code, Problem};
-use crate::store::order::Status;
 use crate::store::stock::MAX_SKU;
 use crate::store::stock::reservation::{self, Line, Shortage, Wanted};
 

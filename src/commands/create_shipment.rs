@@ -13,10 +13,10 @@ use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::order::{Update, ledger, lifecycle};
+use crate::orders::rows::order::{Fulfilment, OrderRow};
+use crate::orders::rows::shipment::{self, ShipmentRow};
+use crate::orders::{Update, ledger, lifecycle};
 use crate::problem::{Code, Links, Problem};
-use crate::store::order::{Fulfilment, OrderRow};
-use crate::store::shipment::{self, ShipmentRow};
 
 /// The limit per order, because every read of an order loads all its shipments.
 const MAX_SHIPMENTS: usize = 100;

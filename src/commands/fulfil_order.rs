@@ -14,7 +14,7 @@ use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::order::{Update, lifecycle};
+use crate::orders::{Update, lifecycle};
 use crate::problem::Problem;
 
 /// The order that has nothing left to ship.

@@ -12,7 +12,7 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::issues::of_erp;
-use crate::order::{Update, decision};
+use crate::orders::{Update, decision};
 use crate::problem::{Code, Problem};
 
 /// The order, and whether it is on hold from now on.

@@ -10,9 +10,9 @@ use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
+use crate::orders::rows::order::{self, OrderRow, Status};
 use crate::outbox::{self, cause};
 use crate::problem::{Code, Problem};
-use crate::store::order::{self, OrderRow, Status};
 use crate::store::{audit_log, shop};
 
 pub mod amend_order;

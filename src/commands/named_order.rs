@@ -10,8 +10,8 @@ use super::lock_order;
 use crate::id::OrderId;
 use crate::idempotency::response::CommandError;
 use crate::idempotency::tx::Tx;
+use crate::orders::rows::order::{self, OrderRow};
 use crate::problem::{Code, Problem};
-use crate::store::order::{self, OrderRow};
 
 /// No reference has more characters than this.
 pub const MAX_REFERENCE: usize = 1_000;

@@ -21,11 +21,11 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::operation;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::order::{Update, ledger, rejected};
+use crate::orders::rows::order::{self, OrderRow, Status};
+use crate::orders::{Update, ledger, rejected};
 use crate::outbox::{self, State};
 use crate::problem::{Code, Problem};
 use crate::store::connection;
-use crate::store::order::{self, OrderRow, Status};
 
 /// The desired order, and the precondition for storing it.
 #[derive(Clone, Debug)]

@@ -18,12 +18,12 @@ use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::order::ledger;
-use crate::order::money_issues::format_money;
+use crate::orders::ledger;
+use crate::orders::money_issues::format_money;
+use crate::orders::rows::order::OrderRow;
+use crate::orders::rows::payment::Payment;
+use crate::orders::rows::refund::Refund;
 use crate::problem::{Code, Problem};
-use crate::store::order::OrderRow;
-use crate::store::payment::Payment;
-use crate::store::refund::Refund;
 
 /// The order, and the money that has moved.
 #[derive(Clone, Debug)]

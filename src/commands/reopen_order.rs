@@ -16,10 +16,10 @@ use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::order::{Update, lifecycle};
+use crate::orders::rows::order::{self, Change, OrderRow};
+use crate::orders::{Update, lifecycle};
 use crate::outbox;
 use crate::problem::{Code, Problem};
-use crate::store::order::{self, Change, OrderRow};
 
 /// The order to reopen.
 #[derive(Clone, Debug)]

@@ -3,22 +3,21 @@
 
 use diesel::prelude::*;
 
-use crate::connectors;
 use crate::db::schema::{operations, outbox};
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::operation::Status;
 use crate::idempotency::response::{CommandError, CommandOutput, operation_path};
 use crate::idempotency::tx::Tx;
-use crate::on_db;
-use crate::order::transition::{self, Transition};
-use crate::order::{lifecycle, rejected};
+use crate::orders::rows::order::{self, OrderRow};
+use crate::orders::rows::order_check::queue;
+use crate::orders::transition::{self, Transition};
+use crate::orders::{lifecycle, rejected};
 use crate::outbox::{Kind, State};
 use crate::problem::{Code, Links, Problem};
 use crate::store::audit_log::{self, Entry};
 use crate::store::connection::{self, Destination};
-use crate::store::order::{self, OrderRow};
-use crate::store::order_check::queue;
+use crate::{connectors, on_db};
 
 /// The path parameter that names the target.
 pub const OPERATION_ID: &str = "operationId";

@@ -10,11 +10,11 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput, operation_path};
 use crate::idempotency::tx::Tx;
 use crate::issues::{self, Answer, Issue, IssueResolution, StoredIssue, dead_letters, of_erp};
-use crate::order::{Update, decision, ledger, questions, review};
+use crate::orders::rows::order::{OrderRow, save_state};
+use crate::orders::rows::{order_check, refund};
+use crate::orders::{Update, decision, ledger, questions, review};
 use crate::problem::{Code, Links, Problem};
 use crate::store::audit_log::{self, Entry};
-use crate::store::order::{OrderRow, save_state};
-use crate::store::{order_check, refund};
 
 /// The name of the issue's id, in the path and in the response.
 pub const ISSUE_ID: &str = "issueId";

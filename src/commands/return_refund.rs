@@ -10,9 +10,9 @@ use super::{Command, Method, Spec, audit, cause, check_message_limit, lock_order
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::order::{Update, ledger};
+use crate::orders::rows::refund;
+use crate::orders::{Update, ledger};
 use crate::problem::{Code, Problem};
-use crate::store::refund;
 
 /// The path parameter that names the refund.
 pub const REFUND_ID: &str = "refundId";

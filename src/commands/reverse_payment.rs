@@ -11,11 +11,11 @@ use super::{Command, Method, Spec, cause, lock_order};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::order::{Update, ledger};
+use crate::orders::rows::order::OrderRow;
+use crate::orders::rows::order::reversals::{self, StoredReversal};
+use crate::orders::rows::payment;
+use crate::orders::{Update, ledger};
 use crate::problem::{Code, Problem};
-use crate::store::order::OrderRow;
-use crate::store::order::reversals::{self, StoredReversal};
-use crate::store::payment;
 
 /// The path parameter that names the payment.
 const PAYMENT_ID: &str = "paymentId";

@@ -12,10 +12,10 @@ use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::order::lifecycle;
+use crate::orders::lifecycle;
+use crate::orders::rows::order::{self, Change, OrderRow};
+use crate::orders::rows::shipment::{self, Shipment, ShipmentRow, Tracking};
 use crate::problem::{Code, Problem};
-use crate::store::order::{self, Change, OrderRow};
-use crate::store::shipment::{self, Shipment, ShipmentRow, Tracking};
 
 model::body! {
     /// The new tracking data of a shipment.

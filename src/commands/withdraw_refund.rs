@@ -14,10 +14,10 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::issues::{Issue, of_erp};
-use crate::order::{Update, ledger, lifecycle};
+use crate::orders::rows::order::OrderRow;
+use crate::orders::rows::refund::{self, RefundRow};
+use crate::orders::{Update, ledger, lifecycle};
 use crate::problem::{Code, Problem};
-use crate::store::order::OrderRow;
-use crate::store::refund::{self, RefundRow};
 
 /// The refund to withdraw.
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 use super::{Choice, IssueCode, OrderForm};
 use crate::db::Timestamp;
-use crate::store::order::booked_by_hand::ManualLine;
+use crate::orders::rows::order::booked_by_hand::ManualLine;
 
 /// The most characters of one parameter. Parameters quote other systems, so they need a limit.
 const MAX_CHARACTERS: usize = 1_000;

@@ -8,7 +8,7 @@
 
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::{OrderId, TenantId};
-use crate::store::order::excerpt;
+use crate::orders::rows::order::excerpt;
 
 mod choice;
 mod class;

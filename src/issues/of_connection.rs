@@ -11,7 +11,7 @@ use crate::db::schema::issues;
 use crate::db::{Db, DbError};
 use crate::id::TenantId;
 use crate::on_db;
-use crate::store::order_check;
+use crate::orders::rows::order_check;
 
 /// The channel of these issues, which belong to no shop.
 const NO_CHANNEL: &str = "";

@@ -13,7 +13,7 @@ use crate::db::schema::issues;
 use crate::db::{Db, DbError};
 use crate::id::TenantId;
 use crate::on_db;
-use crate::store::order::{self, OrderRow};
+use crate::orders::rows::order::{self, OrderRow};
 use crate::store::shop::OrderKey;
 use crate::store::shop::events::Source;
 

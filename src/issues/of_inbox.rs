@@ -10,7 +10,7 @@ use crate::db::schema::{issues, operations};
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::on_db;
-use crate::store::order::OrderRow;
+use crate::orders::rows::order::OrderRow;
 use crate::store::shop::events::{self, Event, Source};
 use crate::store::shop::{self, OrderKey};
 

@@ -2,7 +2,7 @@
 //! each answer.
 //!
 //! A question is an [`IssueCode`] that has [answers](IssueCode::answers). Only an answer closes it,
-//! and *Done* does not. [`crate::order::questions`] says what each answer does to the order.
+//! and *Done* does not. [`crate::orders::questions`] says what each answer does to the order.
 
 use super::IssueCode;
 

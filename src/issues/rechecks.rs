@@ -9,7 +9,7 @@ use super::stored::{exists_for, is_open, orders_with};
 use crate::db::schema::{issues, orders};
 use crate::db::{Db, DbError, LOCK_WAIT};
 use crate::id::TenantId;
-use crate::store::order::OrderRow;
+use crate::orders::rows::order::OrderRow;
 use crate::store::shop::events::{self, Source};
 use crate::store::shop::{self, OrderKey, Shop};
 use crate::{of_order, on_db};

@@ -11,10 +11,10 @@ use crate::db::schema::issues;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::on_db;
+use crate::orders::rows::order::OrderRow;
+use crate::orders::rows::order::booked_by_hand::{self, ManualBooking, ManualKind};
+use crate::orders::rows::order_check;
 use crate::store::audit_log::{self, Decision};
-use crate::store::order::OrderRow;
-use crate::store::order::booked_by_hand::{self, ManualBooking, ManualKind};
-use crate::store::order_check;
 use crate::store::shop::events::{self, Source};
 use crate::store::shop::{OrderKey, snapshots};
 

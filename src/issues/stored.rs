@@ -13,7 +13,7 @@ use super::{Issue, IssueCode};
 use crate::db::schema::issues;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
-use crate::store::order::OrderRow;
+use crate::orders::rows::order::OrderRow;
 use crate::store::shop::{OrderKey, Shop};
 use crate::{of_order, on_db, text_enum};
 

@@ -19,9 +19,9 @@ use crate::id::{OrderId, TenantId};
 use crate::idempotency::tx::Tx;
 use crate::idempotency::{RequestContext, Retention, operation};
 use crate::on_db;
+use crate::orders::rows::order::sequence::{self, Rank};
+use crate::orders::rows::order::{FIRST_VERSION, OrderRow, reference};
 use crate::store::connection::Destination;
-use crate::store::order::sequence::{self, Rank};
-use crate::store::order::{FIRST_VERSION, OrderRow, reference};
 use crate::telemetry::trace::traceparent;
 
 /// The command that causes a message.

@@ -15,9 +15,9 @@ use super::message::State;
 use crate::db::schema::{orders, outbox};
 use crate::db::{self, Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
+use crate::orders::rows::order::Status;
 use crate::store::connection::outcome::Outcome;
 use crate::store::connection::{self, Destination};
-use crate::store::order::Status;
 use crate::{connectors, on_db};
 
 /// How long a blocked message is postponed.

@@ -10,8 +10,8 @@ use diesel::prelude::*;
 use crate::db::schema::connections;
 use crate::db::{self, Clock, Db, DbError, Timestamp};
 use crate::id::TenantId;
+use crate::orders::rows::order_check;
 use crate::store::connection::outcome::Outcome;
-use crate::store::order_check;
 use crate::{locked_on_db, on_db};
 
 mod destination;

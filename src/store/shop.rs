@@ -9,7 +9,7 @@ use crate::config::Secrets;
 use crate::db::schema::shops;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
-use crate::store::order::OrderRow;
+use crate::orders::rows::order::OrderRow;
 use crate::{on_db, text_enum};
 
 pub mod events;

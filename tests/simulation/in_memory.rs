@@ -20,10 +20,10 @@ use model::ledger::{
 use model::time::Timestamp;
 use order_service::id::OrderId;
 use order_service::issues::{Answer, Issue, IssueCode, IssueList, IssueState, booked_by_closing};
-use order_service::order::ledger::count_booked_by_hand;
-use order_service::order::{decision, money_issues, questions};
+use order_service::orders::ledger::count_booked_by_hand;
+use order_service::orders::rows::order::booked_by_hand::{ManualBooking, ManualKind};
+use order_service::orders::{decision, money_issues, questions};
 use order_service::problem::Code;
-use order_service::store::order::booked_by_hand::{ManualBooking, ManualKind};
 
 use crate::generator::Setup;
 use crate::shop::Shop;

@@ -3,7 +3,7 @@
 use inbox::queries::retention;
 use order_service::db::{Db, LOCK_WAIT};
 use order_service::id::TenantId;
-use order_service::order::erase::{
+use order_service::orders::erase::{
     EraseError, EraseTarget, UNPROCESSED_EVENT, erase_orders, is_email_address,
 };
 use order_service::store::shop::OrderKey;

@@ -20,10 +20,10 @@ use crate::api::annotations::schemas::{
     Schemas, decimal_text, integer, nullable_text, object, one_of, text, timestamp,
 };
 use crate::api::refunds::{CREDITED_AMOUNT, REPAID_AMOUNT};
-use crate::store::order::Fulfilment;
-use crate::store::payment::Payment;
-use crate::store::refund::{Refund, RefundedLine};
-use crate::store::shipment::Shipment;
+use crate::orders::rows::order::Fulfilment;
+use crate::orders::rows::payment::Payment;
+use crate::orders::rows::refund::{Refund, RefundedLine};
+use crate::orders::rows::shipment::Shipment;
 
 mod samples;
 

@@ -17,7 +17,7 @@ use super::due;
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::OrderId;
-use crate::order::ledger;
+use crate::orders::ledger;
 use crate::outbox::attempt::{self, AttemptCode};
 use crate::outbox::{Kind, Leased, PENDING, Queue, State, ordering};
 use crate::store::connection::outcome::Outcome;

@@ -16,7 +16,7 @@ use super::Quantity;
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::on_db;
-use crate::store::order;
+use crate::orders::rows::order;
 
 /// The pending lines of the tenant `$1`, except those of the order `$2`. `$3` is the time of the
 /// oldest figure in question.

@@ -1,7 +1,7 @@
 //! Verdicts and debts, as the desk, the API and the metrics report them.
 
 use order_service::commands::amend_order::AmendOrder;
-use order_service::order::verdicts::{self, VerdictCounts};
+use order_service::orders::verdicts::{self, VerdictCounts};
 use order_service_server::gauges;
 use serde_json::json;
 use support::checks::{check, exported};

@@ -11,7 +11,7 @@ use model::ledger::{
 };
 use model::sale::Sale;
 use order_service::issues::{Answer, Issue, IssueCode, IssueList, OrderForm};
-use order_service::order::{decision, questions};
+use order_service::orders::{decision, questions};
 use serde_json::{Value, json};
 
 pub(super) fn read<T: Body>(body: &Value) -> T {

@@ -19,7 +19,7 @@ use model::order::Order;
 use model::refund::Refund;
 use model::sale::{ErpId, Sale as ErpSale, SaleLine, SaleShipment, SaleStatus, ShippedPart};
 use order_service::db::Timestamp;
-use order_service::store::order::Status;
+use order_service::orders::rows::order::Status;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 
@@ -280,7 +280,7 @@ fn books_that_agree_end_only_a_rejected_change_that_they_can_show() {
         );
     }
 
-    let rejected_hold = order_service::order::decision::hold_not_applied("no");
+    let rejected_hold = order_service::orders::decision::hold_not_applied("no");
     let mut issues = IssueList(vec![(rejected_hold, IssueState::Open)]);
     let progress = BookkeepingProgress::COMPLETE;
     differences::review(&mut issues, &comparison, &ledger, erp, false, &progress);

@@ -11,10 +11,10 @@ use model::sale::{
 use order_service::connectors;
 use order_service::db::Db;
 use order_service::issues::of_erp;
-use order_service::order::ledger;
+use order_service::orders::ledger;
+use order_service::orders::rows::order;
+use order_service::orders::rows::order_check::{self, Check, Verdict};
 use order_service::store::connection::{Connection, Destination};
-use order_service::store::order;
-use order_service::store::order_check::{self, Check, Verdict};
 use rust_decimal::Decimal;
 use serde_json::json;
 

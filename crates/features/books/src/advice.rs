@@ -10,7 +10,7 @@
 use model::comparison::{Comparison, Difference, DifferenceKind};
 use model::ledger::{Books, Document, DocumentKind, Fulfilment, Ledger, Stop};
 use order_service::issues::{Choice, OrderForm};
-use order_service::order::money_issues::format_money;
+use order_service::orders::money_issues::format_money;
 use rust_decimal::Decimal;
 
 /// What an operator should do to end a difference. Each variant's comment says when it applies.

@@ -21,12 +21,12 @@ use order_service::id::TenantId;
 use order_service::idempotency::{Retention, operation};
 use order_service::issues::{Issue, IssueCode};
 use order_service::on_db;
-use order_service::order::decision;
-use order_service::order::lifecycle::Sender;
-use order_service::order::money_issues::{self, format_money};
+use order_service::orders::decision;
+use order_service::orders::lifecycle::Sender;
+use order_service::orders::money_issues::{self, format_money};
+use order_service::orders::rows::order::OrderRow;
+use order_service::orders::rows::{payment, refund, shipment};
 use order_service::outbox::{Kind, State};
-use order_service::store::order::OrderRow;
-use order_service::store::{payment, refund, shipment};
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 

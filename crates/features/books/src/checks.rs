@@ -30,10 +30,10 @@ use order_service::config::Config;
 use order_service::connectors::{self, Gateways};
 use order_service::db::{Db, DbError, Pools, Timestamp};
 use order_service::id::TenantId;
+use order_service::orders::rows::order;
+use order_service::orders::rows::order_check::{self, RECENT};
 use order_service::store::api_key::internal;
 use order_service::store::connection::Connection;
-use order_service::store::order;
-use order_service::store::order_check::{self, RECENT};
 
 use crate::queries::{due_checks, poll};
 

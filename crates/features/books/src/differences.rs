@@ -7,7 +7,7 @@
 use model::comparison::{Comparison, Difference, DifferenceKind};
 use model::ledger::Ledger;
 use model::tolerance;
-use order_service::order::money_issues::format_money;
+use order_service::orders::money_issues::format_money;
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
@@ -17,8 +17,8 @@ use super::{digest_input, tax_issues};
 use connector::erp::Capabilities;
 use model::money::Currency;
 use order_service::issues::{Issue, IssueCode, IssueList, IssueState};
-use order_service::order::{decision, money_issues};
-use order_service::store::order_check::Verdict;
+use order_service::orders::rows::order_check::Verdict;
+use order_service::orders::{decision, money_issues};
 
 /// Begins the subject of a difference's issue. A stored issue without it names no gaps.
 const SUBJECT_PREFIX: &str = "gap:";

@@ -15,9 +15,9 @@ use connector::{Failure, Receipt};
 use futures_util::future::join_all;
 use order_service::db::{self, DbError, Pool};
 use order_service::id::{OrderId, TenantId};
-use order_service::order::ledger;
-use order_service::store::order::Status;
-use order_service::store::order_check;
+use order_service::orders::ledger;
+use order_service::orders::rows::order::Status;
+use order_service::orders::rows::order_check;
 
 mod books;
 mod compare;

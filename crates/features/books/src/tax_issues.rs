@@ -6,7 +6,7 @@ use model::comparison::{Comparison, Difference, DifferenceKind};
 use model::ledger::{DocumentKind, Ledger};
 use model::tax::TaxByRate;
 use order_service::issues::{Choice, Issue, IssueCode};
-use order_service::order::money_issues::format_money;
+use order_service::orders::money_issues::format_money;
 use rust_decimal::Decimal;
 
 use super::advice::AdviceText;

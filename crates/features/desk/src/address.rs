@@ -9,8 +9,8 @@ use model::order::id::ORDER_ID;
 use order_service::commands::correct_address::{AddressKind, CorrectAddress};
 use order_service::commands::{Command, CommandRequest};
 use order_service::id::OrderId;
+use order_service::orders::rows::order::{self, Status};
 use order_service::problem::{Code, Problem};
-use order_service::store::order::{self, Status};
 use serde_json::Value;
 
 use super::command;

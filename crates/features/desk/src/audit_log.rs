@@ -6,10 +6,10 @@ use connector::erp::mapping::Source;
 use order_service::db::Cursor;
 use order_service::id::OrderId;
 use order_service::issues::health::ConnectionId;
+use order_service::orders::rows::order::excerpt;
 use order_service::problem::Problem;
 use order_service::store::audit_log::Decision;
 use order_service::store::audit_log::security::{self, Action};
-use order_service::store::order::excerpt;
 
 use super::display::{DisplayTime, decision};
 use super::layout::Layout;

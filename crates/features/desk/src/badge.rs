@@ -5,10 +5,10 @@ use std::fmt;
 use askama::filters::HtmlSafe;
 use model::ledger::{Ledger, OrderState, PaymentStatus, Stop};
 use order_service::issues::health::HealthState;
+use order_service::orders::rows::order::{Fulfilment, Status};
+use order_service::orders::rows::order_check::Verdict;
 use order_service::outbox::State;
 use order_service::store::connection::outcome::Outcome;
-use order_service::store::order::{Fulfilment, Status};
-use order_service::store::order_check::Verdict;
 
 /// A short status that displays as a `<span>`. It contains no user input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -195,7 +195,7 @@ mod tests {
     use model::body::Body;
 
     fn read<T: Body>(body: &Value) -> T {
-        order_service::store::order::read(&body.to_string()).unwrap()
+        order_service::orders::rows::order::read(&body.to_string()).unwrap()
     }
 
     #[test]

@@ -3,9 +3,9 @@
 use askama::Template;
 use order_service::db::{Db, DbError};
 use order_service::id::TenantId;
-use order_service::order::verdicts::{self, Checking, VerdictCounts};
-use order_service::store::order::debts::{self, Debts};
-use order_service::store::order_check::Verdict;
+use order_service::orders::rows::order::debts::{self, Debts};
+use order_service::orders::rows::order_check::Verdict;
+use order_service::orders::verdicts::{self, Checking, VerdictCounts};
 
 use super::badge::{self, Badge, Tone};
 

@@ -7,10 +7,10 @@ use model::money::Currency;
 use order_service::db::{Db, DbError};
 use order_service::id::TenantId;
 use order_service::issues;
-use order_service::order::verdicts::{self, Checking};
+use order_service::orders::rows::order::OrderRow;
+use order_service::orders::rows::order_check::{Check, STAFF, Verdict};
+use order_service::orders::verdicts::{self, Checking};
 use order_service::store::audit_log::Decision;
-use order_service::store::order::OrderRow;
-use order_service::store::order_check::{Check, STAFF, Verdict};
 use rust_decimal::Decimal;
 
 use super::badge;

@@ -11,10 +11,10 @@ use order_service::connectors;
 use order_service::db::{Db, DbError};
 use order_service::id::TenantId;
 use order_service::issues::health::{self, ConnectionId, Health, HealthState};
+use order_service::orders::rows::order::channels;
 use order_service::outbox::relay;
 use order_service::problem::{Code, Problem};
 use order_service::store::connection::{self, Destination};
-use order_service::store::order::channels;
 use order_service::store::shop;
 
 use super::badge::{self, Badge};

@@ -5,10 +5,10 @@ use actix_web::web::Bytes;
 use model::comparison::DifferenceKind;
 use order_service::db::{self, Cursor, Db, DbError};
 use order_service::id::{OrderId, TenantId};
-use order_service::order::verdicts::{self, Window};
+use order_service::orders::rows::order;
+use order_service::orders::rows::order_check::{self, Verdict};
+use order_service::orders::verdicts::{self, Window};
 use order_service::problem::Problem;
-use order_service::store::order;
-use order_service::store::order_check::{self, Verdict};
 
 use super::queries::{self, Entry};
 use super::request::DeskContext;

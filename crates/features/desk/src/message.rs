@@ -13,10 +13,10 @@ use order_service::db::{Db, DbError};
 use order_service::id::{OrderId, TenantId};
 use order_service::idempotency::operation::retained;
 use order_service::on_db;
+use order_service::orders::rows::order;
 use order_service::outbox::attempt::{self, Attempt};
 use order_service::outbox::{Kind, State};
 use order_service::problem::{Code, Problem};
-use order_service::store::order;
 
 use super::badge::{self, Badge};
 use super::display::{self, DisplayTime};

@@ -4,7 +4,7 @@ use connector::erp::options::Named;
 use connector::erp::sale_options::SaleOptions;
 use model::ledger::{Ledger, RefundEntry, ReversedPayment};
 use model::refund::ReturnedVia;
-use order_service::order::history::{EventData, HistoryEvent};
+use order_service::orders::history::{EventData, HistoryEvent};
 use order_service::store::connection::Connection;
 use rust_decimal::Decimal;
 

@@ -9,12 +9,12 @@ use order_service::connectors::{self, Gateways};
 use order_service::db::{Db, DbError};
 use order_service::id::{OrderId, TenantId};
 use order_service::issues::{self, IssueCode, StoredIssue, dead_letters};
-use order_service::order::history::{self, EventData, HistoryEvent};
-use order_service::order::ledger;
+use order_service::orders::history::{self, EventData, HistoryEvent};
+use order_service::orders::ledger;
+use order_service::orders::rows::order::{self, Fulfilment, OrderRow, Status};
+use order_service::orders::rows::shipment::Shipment;
 use order_service::problem::Problem;
 use order_service::store::connection::{self, Connection, Destination};
-use order_service::store::order::{self, Fulfilment, OrderRow, Status};
-use order_service::store::shipment::Shipment;
 use order_service::store::shop::{self, OrderKey, snapshots};
 use rust_decimal::Decimal;
 
@@ -373,7 +373,7 @@ impl Page {
 
     /// What a parcel contains, such as `2 × Mug, 1 × Tea`.
     fn contents(&self, shipment: &Shipment) -> String {
-        let item = |item: &order_service::store::shipment::ShippedLine| {
+        let item = |item: &order_service::orders::rows::shipment::ShippedLine| {
             let line = self
                 .ledger
                 .order()

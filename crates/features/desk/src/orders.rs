@@ -8,11 +8,11 @@ use order_service::api::http::page::parse_timestamp;
 use order_service::api::search::{self, Filter, Keys};
 use order_service::db::{self, Cursor, Db, DbError};
 use order_service::id::TenantId;
-use order_service::order::verdicts::Window;
+use order_service::orders::rows::order::debts::Debtor;
+use order_service::orders::rows::order::{Fulfilment, PaymentStatus, Status};
+use order_service::orders::rows::order_check::Verdict;
+use order_service::orders::verdicts::Window;
 use order_service::problem::{Code, Problem};
-use order_service::store::order::debts::Debtor;
-use order_service::store::order::{Fulfilment, PaymentStatus, Status};
-use order_service::store::order_check::Verdict;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::layout::Layout;

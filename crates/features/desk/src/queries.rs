@@ -14,11 +14,11 @@ use order_service::db::{self, Cursor, Db, DbError, Unprepared};
 use order_service::id::{OrderId, TenantId};
 use order_service::issues::IssueCode;
 use order_service::issues::dead_letters::UNRESOLVED;
-use order_service::order::ledger;
+use order_service::orders::ledger;
+use order_service::orders::rows::order::excerpt::excerpt;
+use order_service::orders::rows::order::{self, Fulfilment, OrderRow, Status, StoredFulfilment};
 use order_service::outbox::{Kind, State};
 use order_service::store::audit_log::Decision;
-use order_service::store::order::excerpt::excerpt;
-use order_service::store::order::{self, Fulfilment, OrderRow, Status, StoredFulfilment};
 use order_service::{after_cursor, on_db};
 use rust_decimal::Decimal;
 

@@ -6,7 +6,7 @@
 use connector::erp::MessageType;
 use model::money::Currency;
 use order_service::db;
-use order_service::order::history::{EventData, HistoryEvent};
+use order_service::orders::history::{EventData, HistoryEvent};
 use order_service::outbox::{Kind, State};
 use order_service::problem::Code;
 use order_service::store::connection::outcome::Outcome;

@@ -19,8 +19,8 @@ use model::ledger::{Ledger, OrderState};
 use order_service::db::Timestamp;
 use order_service::id::OrderId;
 use order_service::issues::{Issue, IssueCode, IssueState};
+use order_service::orders::rows::order::booked_by_hand::{ManualBooking, ManualKind};
 use order_service::problem::Code;
-use order_service::store::order::booked_by_hand::{ManualBooking, ManualKind};
 
 mod changes;
 mod event;

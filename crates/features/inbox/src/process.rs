@@ -24,15 +24,15 @@ use order_service::id::TenantId;
 use order_service::idempotency::key::IdempotencyKey;
 use order_service::idempotency::response::Outcome;
 use order_service::issues::{self, Issue, IssueCode, IssueState};
-use order_service::order::ledger;
+use order_service::orders::ledger;
+use order_service::orders::rows::order::{self, OrderRow};
+use order_service::orders::rows::{refund, shipment};
 use order_service::problem::{Code, Problem};
 use order_service::store::api_key::{Principal, internal};
 use order_service::store::connection::{self, Destination, NO_ERP};
-use order_service::store::order::{self, OrderRow};
 use order_service::store::shop::events::{self, Event, Source};
 use order_service::store::shop::snapshots::{self, ShopOrder};
 use order_service::store::shop::{self, OrderKey, Shop};
-use order_service::store::{refund, shipment};
 
 use super::plan::restore::{self, Arrival};
 use super::plan::{
@@ -634,7 +634,7 @@ impl EventJob<'_> {
                         issues::raise_once_per_shop(db, &key, &issue, &facts.current.summary)?;
                     }
                     if let Some(order) = &to_review {
-                        order_service::order::review(db, &key.tenant_id, order)?;
+                        order_service::orders::review(db, &key.tenant_id, order)?;
                     }
 
                     let stored = issues::of_order(db, &key)?;

@@ -14,7 +14,7 @@ use order_service::config::{Config, Secrets};
 use order_service::db::{Db, DbError, Pools, Timestamp};
 use order_service::id::TenantId;
 use order_service::issues::{self, health};
-use order_service::order::verdicts;
+use order_service::orders::verdicts;
 use order_service::store::connection::{self, Connection, Destination};
 use smtp::{Email, Mailers, SMTP};
 

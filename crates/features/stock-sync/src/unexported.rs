@@ -9,8 +9,8 @@ use model::order::{Order, OrderLine};
 use order_service::connectors;
 use order_service::db::{Db, DbError};
 use order_service::issues::{self, Issue, IssueCode, IssueState};
-use order_service::order::ledger;
-use order_service::store::order;
+use order_service::orders::ledger;
+use order_service::orders::rows::order;
 use order_service::store::shop::{self, OrderKey, Shop, snapshots};
 use rust_decimal::Decimal;
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use order_service::config::{Config, DatabaseUrl};
 use order_service::db::{self, Db, MigrateError, OpenError};
-use order_service::order::backfill;
+use order_service::orders::backfill;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -5,7 +5,7 @@ use std::io::{Write, stdout};
 use clap::Args;
 use order_service::config::Config;
 use order_service::id::{OrderId, TenantId};
-use order_service::order::erase::EraseTarget;
+use order_service::orders::erase::EraseTarget;
 
 use super::{CliError, open_existing};
 use crate::erasure;

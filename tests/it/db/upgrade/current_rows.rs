@@ -3,8 +3,8 @@
 use connector::erp::Capabilities;
 use order_service::db::Db;
 use order_service::issues::IssueList;
-use order_service::order::{decision, ledger};
-use order_service::store::order;
+use order_service::orders::rows::order;
+use order_service::orders::{decision, ledger};
 use serde_json::{Value, json};
 use support::database::{Database, Dialect};
 use support::erp::FakeErp;

@@ -1,15 +1,15 @@
 //! The database whose refunds have no split. `unsplit_refunds/README.md` lists its orders.
 
-use order_service::order::ledger;
-use order_service::store::order;
+use order_service::orders::ledger;
+use order_service::orders::rows::order;
 use serde_json::{Value, json};
-
-use super::{DIALECTS, Saved};
-use crate::workers::retention::connect;
 use support::erp::FakeErp;
 use support::relay::{ManualRelay, make_due_on};
 use support::woocommerce::CHANNEL;
 use support::world::TENANT;
+
+use super::{DIALECTS, Saved};
+use crate::workers::retention::connect;
 
 #[tokio::test]
 async fn each_waiting_message_is_delivered_once_and_no_other_is_sent() {

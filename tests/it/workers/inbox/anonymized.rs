@@ -1,6 +1,6 @@
 //! Orders whose personal data the shop has removed.
 
-use order_service::order::erase::EraseTarget;
+use order_service::orders::erase::EraseTarget;
 use order_service_server::erasure::erase;
 use serde_json::{Value, json};
 use support::erp::FakeErp;

@@ -1,9 +1,14 @@
 //! Sequences of edits, payments, refunds and cancellations, from the shop's webhooks to the ERP.
 
 use model::ledger::{Ledger, Stop};
-use order_service::order::ledger;
-use order_service::store::order;
+use order_service::orders::ledger;
+use order_service::orders::rows::order;
 use serde_json::{Value, json};
+use support::erp::{FakeErp, Step};
+use support::relay::{self, ManualRelay, connect_sandbox};
+use support::scripted::Scripted;
+use support::woocommerce::{CHANNEL, Woo, inbox, work};
+use support::world::{TENANT, World, on_both_databases, on_either_database};
 
 use super::after_export::{
     column, delivered, operator, received, save, settle, types, with_refund,
@@ -12,11 +17,6 @@ use super::out_of_order::{at, ship};
 use super::poll::{self, Api, KEY};
 use super::{codes, has_only, orders, text};
 use crate::workers::retention::connect;
-use support::erp::{FakeErp, Step};
-use support::relay::{self, ManualRelay, connect_sandbox};
-use support::scripted::Scripted;
-use support::woocommerce::{CHANNEL, Woo, inbox, work};
-use support::world::{TENANT, World, on_both_databases, on_either_database};
 
 const NO_ISSUES: [&str; 0] = [];
 

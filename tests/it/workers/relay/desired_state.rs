@@ -5,7 +5,7 @@ use std::cell::Cell;
 
 use books::reconcile::reexport::{ReexportRequest, reexport};
 use order_service::db::Db;
-use order_service::order::erase::EraseTarget;
+use order_service::orders::erase::EraseTarget;
 use order_service::outbox::restored::mark_outcomes_unknown;
 use order_service::store::connection::{Connection, Destination};
 use order_service_server::erasure::erase;

@@ -15,12 +15,12 @@ use order_service::id::OrderId;
 use order_service::idempotency::key::IdempotencyKey;
 use order_service::idempotency::response::Outcome;
 use order_service::issues::{Issue, IssueCode};
-use order_service::order::Update;
+use order_service::orders::Update;
+use order_service::orders::rows::order::{self, OrderRow};
+use order_service::orders::rows::shipment::{Shipment, Tracking};
 use order_service::problem::{Code, Problem};
 use order_service::store::api_key::internal;
 use order_service::store::connection::Connection;
-use order_service::store::order::{self, OrderRow};
-use order_service::store::shipment::{Shipment, Tracking};
 use sha2::{Digest, Sha256};
 
 use super::check::Ours;

@@ -13,7 +13,7 @@ use model::order::OrderLine;
 use model::sale::{MatchedLine, Sale, SaleLine, SaleShipment, Unreported};
 use order_service::id::OrderId;
 use order_service::issues::{Issue, IssueCode};
-use order_service::store::shipment::{self, Shipment, ShippedLine, Tracking};
+use order_service::orders::rows::shipment::{self, Shipment, ShippedLine, Tracking};
 use rust_decimal::Decimal;
 
 /// An order accepts no more shipments than this.

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use order_service::store::order_check::RECENT;
+use order_service::orders::rows::order_check::RECENT;
 
 /// The shortest wait between two routine checks.
 const SHORTEST: Duration = Duration::from_mins(1);

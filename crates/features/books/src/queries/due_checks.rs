@@ -1,4 +1,4 @@
-//! Takes checks from [their queue](order_service::store::order_check::queue), and puts them back.
+//! Takes checks from [their queue](order_service::orders::rows::order_check::queue), and puts them back.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use order_service::db::schema::{order_checks, orders};
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::id::{OrderId, TenantId};
 use order_service::on_db;
-use order_service::store::order_check::Verdict;
+use order_service::orders::rows::order_check::Verdict;
 
 /// Another transaction may write a time that is based on a slightly later "now" than ours.
 const CLOCK_MARGIN: Duration = Duration::from_secs(10);

@@ -9,8 +9,8 @@ use model::comparison::{Comparison, DifferenceKind};
 use model::sale::Sale;
 use order_service::connectors;
 use order_service::issues::Issue;
+use order_service::orders::rows::order_check::Verdict;
 use order_service::store::connection::{self, Connection, Destination};
-use order_service::store::order_check::Verdict;
 
 use super::local::Order;
 use super::lost_money::LostMoney;

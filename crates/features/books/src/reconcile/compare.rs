@@ -1,7 +1,7 @@
 //! Pure functions that compare one of our orders with what the ERP reports about it.
 
 use connector::erp::Listed;
-use order_service::store::order::Status;
+use order_service::orders::rows::order::Status;
 
 use super::books::ComparedSale;
 use super::local::Order;

@@ -9,8 +9,8 @@ use order_service::db::schema::{order_lines, orders, outbox};
 use order_service::db::{self, Db, DbError};
 use order_service::id::{OrderId, TenantId};
 use order_service::on_db;
+use order_service::orders::rows::order::{self, Identity, Status, identity};
 use order_service::outbox::Kind;
-use order_service::store::order::{self, Identity, Status, identity};
 use rust_decimal::Decimal;
 
 use super::reexport::{ExportState, export_states};

@@ -14,11 +14,11 @@ use model::sale::{
 use order_service::db::{self, Db, DbError, Timestamp};
 use order_service::id::TenantId;
 use order_service::issues::{IssueCode, IssueState};
-use order_service::order::lifecycle::{self, ErpBacklog, Sender};
-use order_service::order::money_issues::format_money;
+use order_service::orders::lifecycle::{self, ErpBacklog, Sender};
+use order_service::orders::money_issues::format_money;
+use order_service::orders::rows::order::{self, OrderRow};
+use order_service::orders::rows::payment;
 use order_service::store::audit_log::{self, Entry};
-use order_service::store::order::{self, OrderRow};
-use order_service::store::payment;
 use rust_decimal::Decimal;
 
 use super::CLIENT_ID;

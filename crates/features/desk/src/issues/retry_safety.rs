@@ -2,9 +2,9 @@
 
 use connector::erp::Verification;
 use order_service::issues::dead_letters::DeadLetter;
+use order_service::orders::rows::order::Status;
 use order_service::outbox::Kind;
 use order_service::store::connection::outcome::Outcome;
-use order_service::store::order::Status;
 
 use crate::badge::{Badge, Tone};
 
@@ -153,9 +153,9 @@ mod tests {
     use connector::erp::{MessageType, Verification};
     use order_service::db::Timestamp;
     use order_service::issues::dead_letters::{DeadLetter, Reason};
+    use order_service::orders::rows::order::Status;
     use order_service::outbox::Kind;
     use order_service::store::connection::outcome::Outcome;
-    use order_service::store::order::Status;
 
     fn dead_letter(kind: Kind, last_outcome: Outcome, in_doubt: bool) -> DeadLetter {
         DeadLetter {

@@ -5,7 +5,7 @@ use model::order::diff::{ChangedField, OrderChange};
 use order_service::db::{Db, DbError};
 use order_service::id::{OrderId, TenantId};
 use order_service::issues::{IssueCode, IssueResolution, OrderForm, StoredIssue, Wording};
-use order_service::order::verdicts::{self, Checking};
+use order_service::orders::verdicts::{self, Checking};
 
 use crate::display::DisplayTime;
 use crate::layout::Layout;

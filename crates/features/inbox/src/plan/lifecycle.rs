@@ -5,8 +5,8 @@ use connector::shop::Stage;
 use model::ledger::{Balance, CancelledBy, OrderState};
 use order_service::db::Timestamp;
 use order_service::issues::{Issue, IssueCode, IssueState};
-use order_service::order::{decision, money_issues};
-use order_service::store::order::Fulfilment;
+use order_service::orders::rows::order::Fulfilment;
+use order_service::orders::{decision, money_issues};
 use rust_decimal::Decimal;
 use serde_json::json;
 

@@ -9,7 +9,7 @@ use model::order::Order;
 use model::refund::ReturnedVia;
 use order_service::db::{self, Timestamp};
 use order_service::issues::{Issue, IssueCode, IssueState, OrderForm, refund_subject};
-use order_service::store::order::booked_by_hand::{
+use order_service::orders::rows::order::booked_by_hand::{
     ManualBooking, ManualKind, ManualLine, subject_of_deletion,
 };
 use rust_decimal::Decimal;

@@ -3,7 +3,7 @@
 use connector::shop::Stage;
 use model::ledger::OrderState;
 use order_service::issues::{Issue, IssueCode};
-use order_service::store::order::CancelledBy;
+use order_service::orders::rows::order::CancelledBy;
 use serde_json::json;
 
 use super::import::has_ended;

@@ -4,7 +4,7 @@ use diesel::prelude::*;
 use order_service::db::schema::operations;
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::on_db;
-use order_service::store::order::OrderRow;
+use order_service::orders::rows::order::OrderRow;
 use order_service::store::shop::OrderKey;
 
 /// When a client other than the shop changed the order, if that is the order's current content.

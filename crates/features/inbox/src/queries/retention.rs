@@ -10,7 +10,7 @@ use model::email;
 use order_service::db::schema::{inbox_events, issues, shop_orders};
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::id::TenantId;
-use order_service::store::order;
+use order_service::orders::rows::order;
 use order_service::store::shop::{OrderKey, events};
 use order_service::{load_skip_locked, of_order, on_db};
 

@@ -8,11 +8,11 @@ use model::order::OrderLine;
 pub use model::shipment::*;
 use rust_decimal::Decimal;
 
+use super::order::{self, names};
 use crate::db::schema::shipments;
 use crate::db::{self, Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
 use crate::on_db;
-use crate::store::order::{self, names};
 use model::body::{Body, Violation, Violations, code};
 
 /// The items of a shipment that holds everything that is open. A line without an id cannot be

@@ -10,6 +10,7 @@ use connector::Failure;
 use connector::erp::MessageType;
 use model::ledger::{LedgerEvent, StateEvent};
 
+use super::rows::order::{self, CancelledBy, Change, FIRST_VERSION, OrderRow};
 use super::{Update, decision, lifecycle, restate};
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
@@ -19,7 +20,6 @@ use crate::outbox::{self, Cause, Kind, State, ordering};
 use crate::problem::Code;
 use crate::store::connection::Destination;
 use crate::store::mail;
-use crate::store::order::{self, CancelledBy, Change, FIRST_VERSION, OrderRow};
 use crate::{connectors, issues};
 
 /// A message with a new state.

@@ -4,11 +4,11 @@ use diesel::prelude::*;
 use model::ledger::Split;
 pub use model::refund::{Refund, RefundedLine};
 
+use super::order;
 use crate::db::schema::refunds;
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::on_db;
-use crate::store::order;
 use model::body::Body;
 
 /// A row of `refunds`.

@@ -8,12 +8,12 @@ use connector::erp::{Capabilities, MessageType, Notice};
 use model::ledger::{CancelledBy, Ledger, OrderState};
 
 use super::lifecycle::{self, Sender};
+use super::rows::order::{self, OrderRow};
 use super::{decision, ledger};
 use crate::connectors;
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::outbox::Cause;
-use crate::store::order::{self, OrderRow};
 
 /// Queues the current desired state of a locked order, because the ERP may have missed the latest
 /// one. Does nothing for an ERP that does not follow the desired state.

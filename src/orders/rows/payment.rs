@@ -3,11 +3,11 @@
 use diesel::prelude::*;
 pub use model::payment::Payment;
 
+use super::order::names;
 use crate::db::schema::payments;
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::on_db;
-use crate::store::order::names;
 
 /// A row of `payments`.
 #[derive(Clone, Debug, Queryable, Selectable, Insertable)]

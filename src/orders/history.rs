@@ -9,6 +9,10 @@ use std::collections::HashSet;
 use diesel::prelude::*;
 use model::ledger::ReversalEntry;
 
+use super::rows::order::{self, OrderRow};
+use super::rows::payment::{Payment, PaymentRow};
+use super::rows::refund::{self, Refund};
+use super::rows::shipment::{self, Shipment};
 use crate::db::schema::{messages, operations, outbox, payments};
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
@@ -18,10 +22,6 @@ use crate::outbox::{Kind, attempt};
 use crate::store::audit_log::{self, Decision};
 use crate::store::connection::outcome::Outcome;
 use crate::store::mail::{self, Message};
-use crate::store::order::{self, OrderRow};
-use crate::store::payment::{Payment, PaymentRow};
-use crate::store::refund::{self, Refund};
-use crate::store::shipment::{self, Shipment};
 
 /// An event in an order's history.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -15,6 +15,7 @@ pub mod money_issues;
 pub mod questions;
 pub mod rejected;
 mod restate;
+pub mod rows;
 pub(crate) mod transition;
 mod update;
 pub mod verdicts;

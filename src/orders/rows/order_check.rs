@@ -7,10 +7,10 @@ use diesel::prelude::*;
 use model::body::Body;
 use model::comparison::Comparison;
 
+use super::order::{self, OrderRow, names};
 use crate::db::schema::{order_checks, orders};
 use crate::db::{self, Db, DbError, Timestamp};
 use crate::id::{OrderId, TenantId};
-use crate::store::order::{self, OrderRow, names};
 use crate::{on_db, text_enum};
 
 pub mod queue;

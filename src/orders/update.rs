@@ -4,6 +4,8 @@ use connector::erp::{Capabilities, MessageType, Notice, RefundNotice};
 use model::ledger::{Ledger, LedgerEvent, LedgerRejection, OrderState, StateEvent};
 
 use super::decision::{self, OrderDecision};
+use super::rows::order::{self, OrderRow, Status};
+use super::rows::{order_check, refund};
 use super::{ledger, money_issues, restate};
 use crate::connectors;
 use crate::db::{Db, DbError, Timestamp};
@@ -12,8 +14,6 @@ use crate::idempotency::response::CommandError;
 use crate::issues::of_erp;
 use crate::outbox::{self, Cause};
 use crate::problem::{Code, Problem};
-use crate::store::order::{self, OrderRow, Status};
-use crate::store::{order_check, refund};
 
 /// An event that the ledger of a locked order has accepted. Nothing is written until the caller
 /// uses [`Update::notify_erp`] and [`Update::save`].

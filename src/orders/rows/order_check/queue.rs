@@ -12,7 +12,7 @@ use crate::db::schema::{order_checks, orders};
 use crate::db::{Db, DbError, Timestamp, Unprepared};
 use crate::id::{OrderId, TenantId};
 use crate::on_db;
-use crate::store::order;
+use crate::orders::rows::order;
 
 /// Requests the checks of the orders with these references, whatever their age. Returns the
 /// references that belong to no order.

@@ -12,6 +12,9 @@ use model::json;
 use model::ledger::Ledger;
 use model::order::diff::{self, OrderChange};
 
+use super::rows::order::OrderRow;
+use super::rows::payment;
+use super::rows::refund::RefundRow;
 use super::{decision, ledger};
 use crate::db::schema::{attempts, claims, operations, outbox};
 use crate::db::{Db, DbError, Timestamp};
@@ -25,9 +28,7 @@ use crate::outbox::{
 };
 use crate::store::connection::outcome::Outcome;
 use crate::store::connection::{self, Destination, NO_ERP};
-use crate::store::order::OrderRow;
-use crate::store::refund::RefundRow;
-use crate::store::{payment, shop};
+use crate::store::shop;
 use crate::{connectors, on_db};
 
 /// How long the repeated export of an order waits for the order to be fetched from the shop.
@@ -307,7 +308,7 @@ pub fn requeue_money(tx: &mut Tx<'_>, row: &OrderRow, ledger: &Ledger) -> Result
     for (index, stored) in payments.iter().enumerate() {
         let is_last_payment = index + 1 == payments.len();
         let releases_order = is_last_payment && wait_has_ended;
-        let payment = crate::store::order::read(&stored.document)?;
+        let payment = crate::orders::rows::order::read(&stored.document)?;
         let notice = Notice::PaymentReceived {
             payment_id: &stored.payment_id,
             payment: &payment,

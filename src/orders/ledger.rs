@@ -8,14 +8,14 @@ use model::order::Order;
 use model::refund::RefundedLine;
 use rust_decimal::Decimal;
 
+use super::rows::order::booked_by_hand::{ManualBooking, ManualKind, ManualLine};
+use super::rows::order::{self, FIRST_VERSION, OrderRow};
+use super::rows::payment::{self, Payment};
+use super::rows::refund::{self, Refund, RefundRow};
+use super::rows::shipment::{self, Shipment};
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::issues::Issue;
-use crate::store::order::booked_by_hand::{ManualBooking, ManualKind, ManualLine};
-use crate::store::order::{self, FIRST_VERSION, OrderRow};
-use crate::store::payment::{self, Payment};
-use crate::store::refund::{self, Refund, RefundRow};
-use crate::store::shipment::{self, Shipment};
 
 /// Loads an order's whole ledger. This takes several queries, so the caller should hold the order's
 /// lock or a database snapshot.

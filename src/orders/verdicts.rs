@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use diesel::prelude::*;
 
+use super::rows::order::Status;
+use super::rows::order_check::{self, Check, RECENT, Verdict};
 use crate::db::schema::{connections, order_checks, orders};
 use crate::db::{Cursor, Db, DbError, Timestamp, Unprepared};
 use crate::id::{OrderId, TenantId};
 use crate::store::connection::{self, Connection, Destination};
-use crate::store::order::Status;
-use crate::store::order_check::{self, Check, RECENT, Verdict};
 use crate::{after_cursor, connectors, on_db};
 
 /// A poll that is this far behind has stopped, even if it has recorded no error.

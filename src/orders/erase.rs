@@ -8,14 +8,14 @@ use model::body::Body;
 use model::email;
 use model::order::{Address, Discount, Order, OrderLine, OrderPayment};
 
+use super::rows::order::{self, OrderRow};
+use super::rows::refund::{self, Refund};
+use super::rows::shipment::{self, Shipment};
 use crate::db::schema::{attempts, audit_log, operations, order_names, orders, outbox};
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::outbox::{Kind, State};
 use crate::store::audit_log::{Entry, record};
-use crate::store::order::{self, OrderRow};
-use crate::store::refund::{self, Refund};
-use crate::store::shipment::{self, Shipment};
 use crate::store::shop::{OrderKey, events};
 use crate::{issues, on_db, outbox as messages};
 
