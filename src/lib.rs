@@ -10,19 +10,21 @@
 //!
 //! `docs/ARCHITECTURE.md` explains the design, and lists the modules in the order of their layers.
 
+pub mod access;
 pub mod api;
 pub mod background;
 pub mod commands;
 pub mod config;
-pub mod connectors;
+pub mod connections;
 pub mod db;
 pub mod id;
 pub mod idempotency;
 pub mod issues;
+pub mod mail;
 pub mod orders;
 pub mod outbox;
 pub mod problem;
-pub mod store;
+pub mod stock;
 pub mod telemetry;
 
 // For `text_enum!`, which expands to it in other crates.

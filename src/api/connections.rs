@@ -10,10 +10,10 @@ use super::annotations::examples::TIMESTAMP;
 use super::annotations::schemas::{SchemaFn, open_enum};
 use super::http::error::ApiError;
 use super::http::reader::Reader;
+use crate::connections::connection::{self, Connection, Destination};
+use crate::connections::shop::{self, Intake, Shop};
 use crate::db;
 use crate::id::TenantId;
-use crate::store::connection::{self, Connection, Destination};
-use crate::store::shop::{self, Intake, Shop};
 
 /// Get the state of the connections
 ///

@@ -11,7 +11,8 @@ use super::annotations::examples::{OPERATION_ID, ORDER_ID, ORDER_PATH};
 use super::annotations::schemas::{self, SchemaFn, one_of};
 use super::http::error::ApiError;
 use super::http::reader::{Reader, json_response, to_json};
-use crate::db;
+use crate::access::audit_log::Decision;
+use crate::connections::connection::outcome::Outcome;
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::operation::Status;
 use crate::orders::history::{self, EventData, HistoryEvent};
@@ -20,9 +21,7 @@ use crate::orders::rows::payment::Payment;
 use crate::orders::rows::refund::Refund;
 use crate::orders::rows::shipment::Shipment;
 use crate::problem::{Code, Links};
-use crate::store::audit_log::Decision;
-use crate::store::connection::outcome::Outcome;
-use crate::store::mail;
+use crate::{db, mail};
 
 /// Get the history of an order
 ///

@@ -22,6 +22,7 @@ use super::http::page::{self, Query, query_parameters};
 use super::http::reader::{Reader, json_response, to_json};
 use super::state::AppState;
 use crate::commands::resolve_issue::{ISSUE_ID, ResolveIssue};
+use crate::connections::connection::outcome::Outcome;
 use crate::db::schema::orders;
 use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
@@ -32,7 +33,6 @@ use crate::on_db;
 use crate::orders::rows::order::excerpt::excerpt;
 use crate::orders::rows::order::{self, order_path};
 use crate::problem::Links;
-use crate::store::connection::outcome::Outcome;
 
 /// List the issues
 ///

@@ -19,10 +19,10 @@ use super::state::AppState;
 use crate::commands::send_message::{SendMessage, message_path};
 use crate::db;
 use crate::idempotency::response::operation_path;
+use crate::mail::template::{Locale, Template};
+use crate::mail::{self, Status};
 use crate::orders::rows::order::order_path;
 use crate::problem::{Code, Links};
-use crate::store::mail::template::{Locale, Template};
-use crate::store::mail::{self, Status};
 
 /// Email the customer of an order
 ///

@@ -15,10 +15,10 @@ use super::{
     cancellations, check_requests, checks, connections, health, history, issues, messages,
     operations, orders, payments, refunds, reservations, shipments, shops, stock,
 };
+use crate::access::api_key::SCOPES;
 use crate::commands::{SPECS, Spec};
 use crate::config::Config;
 use crate::problem::{Code, Storage};
-use crate::store::api_key::SCOPES;
 
 pub(super) mod serve;
 mod webhooks;

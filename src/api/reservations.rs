@@ -20,7 +20,7 @@ use crate::db;
 use crate::idempotency::response::operation_path;
 use crate::orders::rows::order::order_path;
 use crate::problem::{Code, Links};
-use crate::store::stock::reservation::{self, ReservationState};
+use crate::stock::reservation::{self, ReservationState};
 
 /// Reserve stock
 ///

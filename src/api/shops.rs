@@ -12,12 +12,12 @@ use super::http::access::RequestNotes;
 use super::http::error::{ApiError, problem_of};
 use super::http::{body, limits, path};
 use super::state::AppState;
-use crate::connectors;
+use crate::connections::connection::outcome::shortened;
+use crate::connections::connectors;
+use crate::connections::shop::events::{self, Event, Source};
+use crate::connections::shop::{self, Shop};
 use crate::db::{Db, DbError};
 use crate::problem::{Code, Problem};
-use crate::store::connection::outcome::shortened;
-use crate::store::shop::events::{self, Event, Source};
-use crate::store::shop::{self, Shop};
 
 /// How long a response waits for the shop's stored webhook error to be cleared.
 const CLEAR_ERROR_TIMEOUT: Duration = Duration::from_secs(2);

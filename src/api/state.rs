@@ -8,12 +8,12 @@ use actix_web::web::Data;
 use super::http::rate_limit::RateLimit;
 use super::readiness::Readiness;
 use super::watch::Watch;
+use crate::access::api_key::last_use::UsedKeys;
 use crate::commands::Service;
 use crate::config::Config;
+use crate::connections::shop::Missed;
 use crate::db::{Db, DbError, OpenError, Pools};
 use crate::id::TenantId;
-use crate::store::api_key::last_use::UsedKeys;
-use crate::store::shop::Missed;
 
 /// The state that all handlers share.
 #[allow(

@@ -19,7 +19,7 @@ use crate::commands::put_stock::{PutStock, stock_path};
 use crate::commands::put_stock_levels::PutStockLevels;
 use crate::db::{self, Cursor};
 use crate::problem::{Code, Links};
-use crate::store::stock::{self, Level};
+use crate::stock::{self, Level};
 
 /// Set the stock of a SKU
 ///

@@ -8,6 +8,7 @@ use model::ledger::{LedgerEvent, StateEvent};
 use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, audit, cause, lock_order, order_output};
+use crate::connections::connection;
 use crate::db::DbError;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
@@ -18,8 +19,7 @@ use crate::orders::rows::order::{CancelledBy, OrderRow, Status};
 use crate::orders::{Update, lifecycle};
 use crate::outbox;
 use crate::problem::{Code, Problem};
-use crate::store::connection;
-use crate::store::stock::reservation;
+use crate::stock::reservation;
 
 /// Every declined cancellation leaves an outbox message. Other commands stop at half this limit, so
 /// that an order can still be cancelled after them.

@@ -14,7 +14,7 @@ use crate::idempotency::tx::Tx;
 use crate::orders::rows::order::{OrderRow, Status};
 use crate::orders::{Update, lifecycle};
 use crate::problem::Problem;
-use crate::store::stock::reservation;
+use crate::stock::reservation;
 
 /// The order that was cancelled in the ERP.
 #[derive(Clone, Debug)]

@@ -13,8 +13,8 @@ use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::orders::rows::order::Status;
 use crate::problem::{Code, Problem};
-use crate::store::stock::MAX_SKU;
-use crate::store::stock::reservation::{self, Line, Shortage, Wanted};
+use crate::stock::MAX_SKU;
+use crate::stock::reservation::{self, Line, Shortage, Wanted};
 
 /// The limit per order, because a cancellation releases all its lines in one transaction.
 const MAX_RESERVED_LINES: i64 = 10_000;

@@ -6,6 +6,8 @@
 
 use model::body;
 
+use crate::access::audit_log;
+use crate::connections::shop;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -13,7 +15,6 @@ use crate::idempotency::tx::Tx;
 use crate::orders::rows::order::{self, OrderRow, Status};
 use crate::outbox::{self, cause};
 use crate::problem::{Code, Problem};
-use crate::store::{audit_log, shop};
 
 pub mod amend_order;
 pub mod cancel_order;

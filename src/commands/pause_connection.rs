@@ -6,13 +6,13 @@
 use model::body::{Body, Text, Violation, code};
 
 use super::{Command, Method, Spec, audit};
+use crate::connections::connection;
+use crate::connections::shop::{self, stock_syncs};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::issues::health::ConnectionId;
 use crate::problem::Problem;
-use crate::store::connection;
-use crate::store::shop::{self, stock_syncs};
 
 /// The connection, and whether it is to be paused.
 #[derive(Clone, Debug)]

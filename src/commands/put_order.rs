@@ -14,7 +14,7 @@ use super::amend_order::amend;
 use super::create_order::{new_order, reject_duplicate, write_order};
 use super::{Command, Method, Spec, cause, check_message_limit, is_from_inbox};
 use crate::commands::precondition::Precondition;
-use crate::connectors;
+use crate::connections::{connection, connectors};
 use crate::db::DbError;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
@@ -25,7 +25,6 @@ use crate::orders::rows::order::{self, OrderRow, Status};
 use crate::orders::{Update, ledger, rejected};
 use crate::outbox::{self, State};
 use crate::problem::{Code, Problem};
-use crate::store::connection;
 
 /// The desired order, and the precondition for storing it.
 #[derive(Clone, Debug)]

@@ -9,7 +9,7 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::problem::{Code, Links, Problem};
-use crate::store::stock::{self, MAX_SKU, Put, Quantity};
+use crate::stock::{self, MAX_SKU, Put, Quantity};
 
 /// A SKU and its new on-hand quantity.
 #[derive(Clone, Debug)]

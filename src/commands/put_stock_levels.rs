@@ -9,8 +9,8 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::problem::{Code, Problem};
-use crate::store::stock::bulk::{self, NewLevel, PutAll};
-use crate::store::stock::{MAX_SKU, Quantity};
+use crate::stock::bulk::{self, NewLevel, PutAll};
+use crate::stock::{MAX_SKU, Quantity};
 
 /// The most SKUs in one command. Reservations of those SKUs wait until it has committed.
 pub const MAX_SKUS: usize = 1_000;

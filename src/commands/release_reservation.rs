@@ -9,7 +9,7 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::problem::{Code, Links, Problem};
-use crate::store::stock::reservation::{self, Found, ReservationState};
+use crate::stock::reservation::{self, Found, ReservationState};
 
 /// The reservation to release.
 #[derive(Clone, Debug)]

@@ -3,21 +3,22 @@
 
 use diesel::prelude::*;
 
+use crate::access::audit_log::{self, Entry};
+use crate::connections::connection::{self, Destination};
+use crate::connections::connectors;
 use crate::db::schema::{operations, outbox};
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::operation::Status;
 use crate::idempotency::response::{CommandError, CommandOutput, operation_path};
 use crate::idempotency::tx::Tx;
+use crate::on_db;
 use crate::orders::rows::order::{self, OrderRow};
 use crate::orders::rows::order_check::queue;
 use crate::orders::transition::{self, Transition};
 use crate::orders::{lifecycle, rejected};
 use crate::outbox::{Kind, State};
 use crate::problem::{Code, Links, Problem};
-use crate::store::audit_log::{self, Entry};
-use crate::store::connection::{self, Destination};
-use crate::{connectors, on_db};
 
 /// The path parameter that names the target.
 pub const OPERATION_ID: &str = "operationId";

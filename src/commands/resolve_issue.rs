@@ -5,7 +5,8 @@ use model::body::{Body, Text, Violations, code};
 use model::json::Json;
 
 use super::{Command, Method, Spec, audit, cause, lock_order};
-use crate::connectors;
+use crate::access::audit_log::{self, Entry};
+use crate::connections::connectors;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput, operation_path};
 use crate::idempotency::tx::Tx;
@@ -14,7 +15,6 @@ use crate::orders::rows::order::{OrderRow, save_state};
 use crate::orders::rows::{order_check, refund};
 use crate::orders::{Update, decision, ledger, questions, review};
 use crate::problem::{Code, Links, Problem};
-use crate::store::audit_log::{self, Entry};
 
 /// The name of the issue's id, in the path and in the response.
 pub const ISSUE_ID: &str = "issueId";

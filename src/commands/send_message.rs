@@ -10,12 +10,12 @@ use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
+use crate::mail::recipient::{self, Recipient};
+use crate::mail::template::{self, Locale, Template, TemplateInput};
+use crate::mail::{self, Message, Status};
 use crate::orders::rows::order;
 use crate::outbox;
 use crate::problem::{Code, Problem};
-use crate::store::mail::recipient::{self, Recipient};
-use crate::store::mail::template::{self, Locale, Template, TemplateInput};
-use crate::store::mail::{self, Message, Status};
 
 /// The message to send.
 #[derive(Clone, Debug)]

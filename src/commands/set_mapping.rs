@@ -7,12 +7,12 @@ use connector::erp::mapping::Source;
 use model::body::{Body, Text, Violation, code};
 
 use super::{Command, Method, Spec, audit};
-use crate::connectors;
+use crate::connections::connection::{self, Destination};
+use crate::connections::connectors;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::problem::Problem;
-use crate::store::connection::{self, Destination};
 
 /// The relay reads a connection's mappings with every batch of messages.
 const MAX_MAPPINGS: usize = 1_000;

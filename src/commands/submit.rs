@@ -8,9 +8,12 @@ use std::time::{Duration, Instant};
 use model::json::{self, Json};
 
 use super::Command;
+use crate::access::api_key::cache::{self, KeyCache};
+use crate::access::api_key::{Principal, UNKNOWN_KEY};
 use crate::commands::key_expiry;
 use crate::commands::limits::{SMALL_BODY, TenantLimits};
 use crate::config::Config;
+use crate::connections::connection;
 use crate::db::{Db, DbError, Pool, Pools};
 use crate::id::TenantId;
 use crate::idempotency::fingerprint::{Fingerprint, Intent};
@@ -20,9 +23,6 @@ use crate::idempotency::response::Outcome;
 use crate::idempotency::tx::Tx;
 use crate::idempotency::{self, RequestContext, Retention, claim, difference};
 use crate::problem::{Code, Problem, Storage};
-use crate::store::api_key::cache::{self, KeyCache};
-use crate::store::api_key::{Principal, UNKNOWN_KEY};
-use crate::store::connection;
 use crate::telemetry::trace::{Span, SpanKind, traceparent};
 
 /// How often a transaction is attempted when it loses a race with a concurrent one.

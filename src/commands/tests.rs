@@ -8,6 +8,7 @@ use tempfile::TempDir;
 
 use super::Command;
 use super::create_order::CreateOrder;
+use crate::access::api_key::internal;
 use crate::config::DatabaseUrl;
 use crate::db::schema::{claims, orders};
 use crate::db::{Db, DbError, migrate};
@@ -18,7 +19,6 @@ use crate::idempotency::response::{Outcome, StoredResponse};
 use crate::idempotency::tx::Tx;
 use crate::idempotency::{self, RequestContext, Retention, claim};
 use crate::on_db;
-use crate::store::api_key::internal;
 
 const ORDER: &str = r#"{"customerId":"c","items":[{"sku":"A","qty":2}],"currency":"EUR"}"#;
 

@@ -10,12 +10,12 @@ use diesel::dsl::{exists, sql};
 use diesel::prelude::*;
 use diesel::sql_types::Bool;
 
+use crate::connections::connection::outcome::Outcome;
 use crate::db::schema::{attempts, operations, orders, outbox};
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::{OrderId, TenantId};
 use crate::on_db;
 use crate::outbox::Kind;
-use crate::store::connection::outcome::Outcome;
 
 /// Whether an entry is an unresolved operation or a rejected order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

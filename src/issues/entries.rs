@@ -10,11 +10,11 @@ use diesel::sql_types::Bool;
 
 use super::stored::{IssueRow, is_open, open_rows_of_order};
 use super::{Issue, IssueCode};
+use crate::connections::shop::OrderKey;
 use crate::db::schema::{issues, orders};
 use crate::db::{Db, DbError, Timestamp, Unprepared};
 use crate::id::{OrderId, TenantId};
 use crate::on_db;
-use crate::store::shop::OrderKey;
 
 /// An open issue of the table `issues`, with the names of its order.
 #[derive(Clone, Debug)]

@@ -3,12 +3,12 @@
 
 use std::fmt;
 
+use crate::connections::connection::{self, Connection, Destination, NO_ERP};
+use crate::connections::shop::stock_syncs::{self, StockSync};
+use crate::connections::shop::{self, Shop, events};
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::outbox;
-use crate::store::connection::{self, Connection, Destination, NO_ERP};
-use crate::store::shop::stock_syncs::{self, StockSync};
-use crate::store::shop::{self, Shop, events};
 
 /// Something that can fail, and be paused, on its own.
 #[derive(Clone, Debug, PartialEq, Eq)]

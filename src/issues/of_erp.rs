@@ -9,13 +9,13 @@ use model::order::Order;
 use super::rechecks::evaluate_again;
 use super::stored::{IssueRow, delete, insert, is_open, issues_in, rows_of_order, to_json};
 use super::{Issue, IssueList};
+use crate::connections::shop::OrderKey;
+use crate::connections::shop::events::Source;
 use crate::db::schema::issues;
 use crate::db::{Db, DbError};
 use crate::id::TenantId;
 use crate::on_db;
 use crate::orders::rows::order::{self, OrderRow};
-use crate::store::shop::OrderKey;
-use crate::store::shop::events::Source;
 
 /// Loads the issues of an order, lets `change` raise and end issues in memory, and stores what has
 /// changed. The caller must have locked the order's row.

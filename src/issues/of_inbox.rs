@@ -6,13 +6,13 @@ use diesel::prelude::*;
 
 use super::stored::{IssueRow, delete, insert, is_open, rows_of_order, to_json};
 use super::{Issue, IssueCode, IssueState};
+use crate::connections::shop::events::{self, Event, Source};
+use crate::connections::shop::{self, OrderKey};
 use crate::db::schema::{issues, operations};
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::on_db;
 use crate::orders::rows::order::OrderRow;
-use crate::store::shop::events::{self, Event, Source};
-use crate::store::shop::{self, OrderKey};
 
 /// Makes `raised` the issues of the event's order, inside the caller's transaction. It inserts the
 /// new issues, refreshes the open ones, and deletes those that are not raised any more.

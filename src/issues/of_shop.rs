@@ -4,10 +4,10 @@ use diesel::prelude::*;
 
 use super::stored::{IssueRow, delete, insert, issues_in};
 use super::{Issue, IssueCode, IssueState};
+use crate::connections::shop::Shop;
 use crate::db::schema::issues;
 use crate::db::{Db, DbError};
 use crate::on_db;
-use crate::store::shop::Shop;
 
 /// Makes `raised` the shop's only issue with this code, or deletes all such issues if `raised` is
 /// `None`.

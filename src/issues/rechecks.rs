@@ -6,12 +6,12 @@ use diesel::prelude::*;
 
 use super::IssueCode;
 use super::stored::{exists_for, is_open, orders_with};
+use crate::connections::shop::events::{self, Source};
+use crate::connections::shop::{self, OrderKey, Shop};
 use crate::db::schema::{issues, orders};
 use crate::db::{Db, DbError, LOCK_WAIT};
 use crate::id::TenantId;
 use crate::orders::rows::order::OrderRow;
-use crate::store::shop::events::{self, Source};
-use crate::store::shop::{self, OrderKey, Shop};
 use crate::{of_order, on_db};
 
 /// The most orders that one call of [`changed_orders`] returns.

@@ -7,6 +7,9 @@ use diesel::prelude::*;
 use super::rechecks::evaluate_again;
 use super::stored::{is_open, open_rows_of_order, rows_of_order, to_json};
 use super::{Answer, Issue, IssueCode, IssueState, Params, StoredIssue};
+use crate::access::audit_log::{self, Decision};
+use crate::connections::shop::events::{self, Source};
+use crate::connections::shop::{OrderKey, snapshots};
 use crate::db::schema::issues;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
@@ -14,9 +17,6 @@ use crate::on_db;
 use crate::orders::rows::order::OrderRow;
 use crate::orders::rows::order::booked_by_hand::{self, ManualBooking, ManualKind};
 use crate::orders::rows::order_check;
-use crate::store::audit_log::{self, Decision};
-use crate::store::shop::events::{self, Source};
-use crate::store::shop::{OrderKey, snapshots};
 
 /// What an operator decides about an issue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

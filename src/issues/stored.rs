@@ -10,11 +10,11 @@ use diesel::prelude::*;
 use diesel::sql_types::{Bool, Integer};
 
 use super::{Issue, IssueCode};
+use crate::connections::shop::{OrderKey, Shop};
 use crate::db::schema::issues;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::orders::rows::order::OrderRow;
-use crate::store::shop::{OrderKey, Shop};
 use crate::{of_order, on_db, text_enum};
 
 text_enum! {

@@ -7,11 +7,11 @@ use diesel::prelude::*;
 use super::ledger;
 use super::rows::order::{self, OrderRow, debts, names};
 use super::rows::{payment, shipment};
+use crate::access::api_key;
 use crate::db::schema::orders;
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::on_db;
-use crate::store::api_key;
 
 /// The version of the migration `complete_orders`.
 const MIGRATION: &str = "20270111000001";

@@ -11,12 +11,12 @@ use model::order::{Address, Discount, Order, OrderLine, OrderPayment};
 use super::rows::order::{self, OrderRow};
 use super::rows::refund::{self, Refund};
 use super::rows::shipment::{self, Shipment};
+use crate::access::audit_log::{Entry, record};
+use crate::connections::shop::{OrderKey, events};
 use crate::db::schema::{attempts, audit_log, operations, order_names, orders, outbox};
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::outbox::{Kind, State};
-use crate::store::audit_log::{Entry, record};
-use crate::store::shop::{OrderKey, events};
 use crate::{issues, on_db, outbox as messages};
 
 /// Which orders to erase.

@@ -13,15 +13,15 @@ use super::rows::order::{self, OrderRow};
 use super::rows::payment::{Payment, PaymentRow};
 use super::rows::refund::{self, Refund};
 use super::rows::shipment::{self, Shipment};
+use crate::access::audit_log::{self, Decision};
+use crate::connections::connection::outcome::Outcome;
 use crate::db::schema::{messages, operations, outbox, payments};
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::operation::{Status, retained};
+use crate::mail::{self, Message};
 use crate::on_db;
 use crate::outbox::{Kind, attempt};
-use crate::store::audit_log::{self, Decision};
-use crate::store::connection::outcome::Outcome;
-use crate::store::mail::{self, Message};
 
 /// An event in an order's history.
 #[derive(Clone, Debug, PartialEq, Eq)]

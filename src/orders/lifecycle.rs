@@ -16,20 +16,20 @@ use super::rows::order::OrderRow;
 use super::rows::payment;
 use super::rows::refund::RefundRow;
 use super::{decision, ledger};
+use crate::connections::connection::outcome::Outcome;
+use crate::connections::connection::{self, Destination, NO_ERP};
+use crate::connections::{connectors, shop};
 use crate::db::schema::{attempts, claims, operations, outbox};
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::operation;
 use crate::idempotency::tx::Tx;
 use crate::issues::{self, Issue, IssueCode, of_erp};
+use crate::on_db;
 use crate::outbox::{
     Cause, Kind, State, cause, enqueue_notice, enqueue_own_notice, enqueue_shop_notification,
     make_next_due,
 };
-use crate::store::connection::outcome::Outcome;
-use crate::store::connection::{self, Destination, NO_ERP};
-use crate::store::shop;
-use crate::{connectors, on_db};
 
 /// How long the repeated export of an order waits for the order to be fetched from the shop.
 const FETCH_HEAD_START: Duration = Duration::from_secs(15);

@@ -9,12 +9,12 @@ use model::ledger::{Ledger, LedgerEvent, StateEvent};
 
 use super::rows::order::{self, Change, NewOrder, OrderRow};
 use super::{Update, ledger, lifecycle, restate};
+use crate::connections::connection::Destination;
 use crate::db::DbError;
 use crate::idempotency::operation;
 use crate::idempotency::tx::Tx;
 use crate::issues::{self, IssueCode};
 use crate::outbox::{self, Kind, State, cause, ordering};
-use crate::store::connection::Destination;
 
 /// Stores the order of `ledger` in place of the rejected one, and queues its export. Returns `false`
 /// if no export was queued, because the tenant no longer has an ERP. The caller changes the order's

@@ -10,7 +10,7 @@ use model::ledger::{CancelledBy, Ledger, OrderState};
 use super::lifecycle::{self, Sender};
 use super::rows::order::{self, OrderRow};
 use super::{decision, ledger};
-use crate::connectors;
+use crate::connections::connectors;
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::outbox::Cause;

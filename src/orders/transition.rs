@@ -12,15 +12,15 @@ use model::ledger::{LedgerEvent, StateEvent};
 
 use super::rows::order::{self, CancelledBy, Change, FIRST_VERSION, OrderRow};
 use super::{Update, decision, lifecycle, restate};
+use crate::connections::connection::Destination;
+use crate::connections::connectors;
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::Retention;
 use crate::idempotency::operation::{self, Status};
 use crate::outbox::{self, Cause, Kind, State, ordering};
 use crate::problem::Code;
-use crate::store::connection::Destination;
-use crate::store::mail;
-use crate::{connectors, issues};
+use crate::{issues, mail};
 
 /// A message with a new state.
 #[derive(Clone, Copy, Debug)]

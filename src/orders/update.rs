@@ -7,7 +7,7 @@ use super::decision::{self, OrderDecision};
 use super::rows::order::{self, OrderRow, Status};
 use super::rows::{order_check, refund};
 use super::{ledger, money_issues, restate};
-use crate::connectors;
+use crate::connections::connectors;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::idempotency::response::CommandError;

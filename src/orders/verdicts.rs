@@ -7,11 +7,12 @@ use diesel::prelude::*;
 
 use super::rows::order::Status;
 use super::rows::order_check::{self, Check, RECENT, Verdict};
+use crate::connections::connection::{self, Connection, Destination};
+use crate::connections::connectors;
 use crate::db::schema::{connections, order_checks, orders};
 use crate::db::{Cursor, Db, DbError, Timestamp, Unprepared};
 use crate::id::{OrderId, TenantId};
-use crate::store::connection::{self, Connection, Destination};
-use crate::{after_cursor, connectors, on_db};
+use crate::{after_cursor, on_db};
 
 /// A poll that is this far behind has stopped, even if it has recorded no error.
 const MAX_LAG: Duration = Duration::from_mins(30);

@@ -4,10 +4,10 @@ use diesel::prelude::*;
 use diesel::sql_types;
 
 use super::message::Leased;
+use crate::connections::connection::outcome::{self, Failure, MAX_DETAIL, Outcome, Receipt};
 use crate::db::schema::{attempts, outbox};
 use crate::db::{Db, DbError, Timestamp, Unprepared};
 use crate::id::TenantId;
-use crate::store::connection::outcome::{self, Failure, MAX_DETAIL, Outcome, Receipt};
 use crate::{on_db, text_enum};
 
 /// How many attempts are kept per message.

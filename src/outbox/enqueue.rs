@@ -13,6 +13,7 @@ use model::ledger::{Ledger, OrderState};
 use model::order::Order;
 
 use super::message::{Kind, PENDING, State};
+use crate::connections::connection::Destination;
 use crate::db::schema::outbox;
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
@@ -21,7 +22,6 @@ use crate::idempotency::{RequestContext, Retention, operation};
 use crate::on_db;
 use crate::orders::rows::order::sequence::{self, Rank};
 use crate::orders::rows::order::{FIRST_VERSION, OrderRow, reference};
-use crate::store::connection::Destination;
 use crate::telemetry::trace::traceparent;
 
 /// The command that causes a message.

@@ -8,9 +8,9 @@ use diesel::deserialize::FromSqlRow;
 use diesel::expression::AsExpression;
 use diesel::sql_types::Text;
 
+use crate::connections::connection::Destination;
 use crate::db::Timestamp;
 use crate::id::{OrderId, TenantId};
-use crate::store::connection::Destination;
 use crate::{text_column, text_enum};
 
 /// The predicate of the partial index `outbox_by_due`. A query must repeat it to use the index.

@@ -12,13 +12,14 @@ use diesel::prelude::*;
 use diesel::sql_types::Integer;
 
 use super::message::State;
+use crate::connections::connection::outcome::Outcome;
+use crate::connections::connection::{self, Destination};
+use crate::connections::connectors;
 use crate::db::schema::{orders, outbox};
 use crate::db::{self, Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
+use crate::on_db;
 use crate::orders::rows::order::Status;
-use crate::store::connection::outcome::Outcome;
-use crate::store::connection::{self, Destination};
-use crate::{connectors, on_db};
 
 /// How long a blocked message is postponed.
 pub(crate) const POSTPONED_FOR: Duration = Duration::from_mins(5);

@@ -35,10 +35,10 @@ use tokio::time::{sleep, timeout};
 
 use crate::background;
 use crate::config::Config;
-use crate::connectors::Gateways;
+use crate::connections::connection::outcome::{self, Failure, Outcome};
+use crate::connections::connectors::Gateways;
 use crate::db::{Db, DbError, Pool};
 use crate::outbox::{Leased, Queue, ordering};
-use crate::store::connection::outcome::{self, Failure, Outcome};
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::trace::{self, Span, SpanKind, traceparent};
 

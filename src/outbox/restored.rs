@@ -3,12 +3,12 @@
 
 use diesel::prelude::*;
 
+use crate::connections::connection::outcome::Outcome;
 use crate::db::schema::{connections, outbox};
 use crate::db::{self, Db, DbError};
 use crate::id::TenantId;
 use crate::on_db;
 use crate::outbox::State;
-use crate::store::connection::outcome::Outcome;
 
 /// Marks the outcome of every open message of a tenant as unknown, and returns their number. The
 /// relay then looks each one up before sending, or leaves it to an operator if there is no lookup.

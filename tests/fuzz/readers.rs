@@ -6,7 +6,7 @@ use connector::shop::Webhook;
 use model::body::Body;
 use model::json;
 use model::order::Order;
-use order_service::connectors;
+use order_service::connections::connectors;
 use order_service::idempotency::key::IdempotencyKey;
 use reqwest::header::{HeaderMap, HeaderValue, RETRY_AFTER};
 use serde::de::IgnoredAny;

@@ -1,11 +1,11 @@
 //! The connectors that this program is built with. No other production code names their crates.
 
 use connector::erp::{Driver, none, sandbox, webhook};
-use order_service::connectors::Connectors;
+use order_service::connections::connectors::Connectors;
 
 /// Makes the connectors known to the service. Calling it again does no harm.
 pub fn register() {
-    order_service::connectors::register(Connectors {
+    order_service::connections::connectors::register(Connectors {
         drivers,
         shops: &[&woocommerce::WooCommerce],
     });

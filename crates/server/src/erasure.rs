@@ -1,12 +1,12 @@
 //! Erases personal data from the orders and from every feature that stores some, in one transaction.
 
 use inbox::queries::retention;
+use order_service::connections::shop::OrderKey;
 use order_service::db::{Db, LOCK_WAIT};
 use order_service::id::TenantId;
 use order_service::orders::erase::{
     EraseError, EraseTarget, UNPROCESSED_EVENT, erase_orders, is_email_address,
 };
-use order_service::store::shop::OrderKey;
 
 /// Erases the personal data of the selected orders, and writes the reason to the audit log. Returns
 /// the number of orders. Erasing an order again does no harm.

@@ -11,9 +11,9 @@ use super::access::RequestNotes;
 use super::error::ApiError;
 use super::trace_id::TraceId;
 use super::{accept, limits};
+use crate::access::api_key::{self, Principal};
 use crate::api::state::AppState;
 use crate::problem::{Code, Problem};
-use crate::store::api_key::{self, Principal};
 
 /// The authenticated caller. Extraction fails with 401 without a valid API key, with 429 over a
 /// limit, and with 406 if the client does not accept JSON.

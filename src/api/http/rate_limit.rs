@@ -5,9 +5,9 @@ use std::num::NonZeroU32;
 use governor::clock::{Clock, DefaultClock};
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
 
+use crate::access::api_key::Principal;
 use crate::id::TenantId;
 use crate::problem::{Code, Problem};
-use crate::store::api_key::Principal;
 
 /// A rate limit keyed by tenant id and client id (GCRA: one burst, then a steady rate).
 #[derive(Debug)]

@@ -13,11 +13,11 @@ use super::caller::Caller;
 use super::error::{ApiError, problem_of};
 use super::path;
 use super::trace_id::TraceId;
+use crate::access::api_key::Principal;
 use crate::api::state::AppState;
 use crate::db::{Db, DbError};
 use crate::id::TenantId;
 use crate::problem::{Code, Problem};
-use crate::store::api_key::Principal;
 
 /// An authenticated caller with read access to the database. Its queries receive the caller's
 /// tenant id, so a handler never has to choose one.

@@ -8,13 +8,13 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::api::annotations::schemas::{SchemaFn, open_enum, open_enum_or_null};
+use crate::connections::connection::outcome::Outcome;
+use crate::connections::connection::{self, Destination};
 use crate::db::schema::{orders, outbox};
 use crate::db::{self, Db, DbError};
 use crate::id::TenantId;
 use crate::outbox::State;
 use crate::outbox::attempt::{self, Attempt};
-use crate::store::connection::outcome::Outcome;
-use crate::store::connection::{self, Destination};
 use crate::{on_db, text_enum};
 
 text_enum! {

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use super::policy::{DeliveryPolicy, Jitter};
 use super::report::{FinishedAttempt, Next};
+use crate::connections::connection::outcome::{self, Failure, FailureKind, Outcome};
+use crate::connections::connection::{self, Connection, NO_ERP};
 use crate::db::{Db, DbError, Timestamp};
-use crate::store::connection::outcome::{self, Failure, FailureKind, Outcome};
-use crate::store::connection::{self, Connection, NO_ERP};
 
 /// So many consecutive failures open the breaker. Each further one doubles the delay.
 pub(super) const THRESHOLD: i32 = 5;

@@ -7,13 +7,14 @@ use diesel::prelude::*;
 use diesel::sql_types::Bool;
 
 use super::circuit_breaker::THRESHOLD;
+use crate::connections::connection::outcome::Outcome;
+use crate::connections::connection::{self, Connection, Destination, NO_ERP};
+use crate::connections::connectors;
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError};
+use crate::on_db;
 use crate::orders::rows::order_check::{self, RECENT, queue};
 use crate::outbox::{PENDING, State};
-use crate::store::connection::outcome::Outcome;
-use crate::store::connection::{self, Connection, Destination, NO_ERP};
-use crate::{connectors, on_db};
 
 /// How long to wait for a relay that has locked the connection.
 const LOCK_WAIT: Duration = Duration::from_secs(5);

@@ -17,9 +17,9 @@ use connector::http::nothing_changed;
 
 use super::policy::DeliveryPolicy;
 use super::report::{Next, Report, Uncertainty};
+use crate::connections::connection::outcome::{Failure, FailureKind, Receipt};
 use crate::db::Timestamp;
 use crate::outbox::Leased;
-use crate::store::connection::outcome::{Failure, FailureKind, Receipt};
 
 /// The longest ERP reference that is stored, in characters. Every list of orders shows it.
 const MAX_REFERENCE: usize = 255;

@@ -9,11 +9,11 @@ use super::deliver::deliver;
 use super::policy::DeliveryPolicy;
 use super::report::Report;
 use crate::config::Config;
-use crate::connectors::Gateways;
+use crate::connections::connection::outcome::Failure;
+use crate::connections::connection::{Connection, Destination};
+use crate::connections::connectors::Gateways;
 use crate::db::Timestamp;
 use crate::outbox::Leased;
-use crate::store::connection::outcome::Failure;
-use crate::store::connection::{Connection, Destination};
 
 mod erp;
 mod mail;

@@ -6,13 +6,13 @@ use diesel::dsl::{case_when, sql};
 use diesel::prelude::*;
 use diesel::sql_types::{Bool, Text, Timestamp};
 
+use crate::access::api_key;
+use crate::connections::connection::Destination;
 use crate::db::schema::{connections, outbox};
 use crate::db::{self, Db, DbError};
 use crate::id::TenantId;
 use crate::on_db;
 use crate::outbox::{PENDING, Queue, State};
-use crate::store::api_key;
-use crate::store::connection::Destination;
 
 /// Another transaction may write a time that is based on a slightly later "now" than ours.
 const CLOCK_MARGIN: Duration = Duration::from_secs(10);

@@ -14,15 +14,16 @@ use diesel::sql_types::{Bool, Integer, Text};
 
 use super::circuit_breaker::{BreakerState, CircuitBreaker};
 use super::due;
+use crate::connections::connection::outcome::Outcome;
+use crate::connections::connection::{self, Connection};
+use crate::connections::connectors;
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::OrderId;
 use crate::orders::ledger;
 use crate::outbox::attempt::{self, AttemptCode};
 use crate::outbox::{Kind, Leased, PENDING, Queue, State, ordering};
-use crate::store::connection::outcome::Outcome;
-use crate::store::connection::{self, Connection};
-use crate::{connectors, load_skip_locked, on_db};
+use crate::{load_skip_locked, on_db};
 
 /// How long a relay waits for another one that is leasing from the same connection.
 const LOCK_WAIT: Duration = Duration::from_secs(1);

@@ -15,18 +15,19 @@ use super::lease::{self, LeasePolicy};
 use super::policy::{DeliveryPolicy, Jitter};
 use super::report::FinishedAttempt;
 use super::retry::{self, RetryPlan};
+use crate::connections::connection::outcome::{Failure, FailureKind, Outcome, Receipt};
+use crate::connections::connection::{self, Connection};
+use crate::connections::connectors;
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::{OrderId, TenantId};
 use crate::issues::{self, IssueCode};
+use crate::on_db;
 use crate::orders::rows::order;
 use crate::orders::rows::order_check::queue;
 use crate::orders::transition::{self, Transition};
 use crate::outbox::attempt::{self, Ending};
 use crate::outbox::{Kind, Leased, Queue, State};
-use crate::store::connection::outcome::{Failure, FailureKind, Outcome, Receipt};
-use crate::store::connection::{self, Connection};
-use crate::{connectors, on_db};
 
 /// How long to wait for a command that is changing the same order.
 const LOCK_WAIT: Duration = Duration::from_secs(5);

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use crate::config::RetryPolicy;
+use crate::connections::connection::Destination;
+use crate::connections::connection::outcome::{Failure, FailureKind, Receipt};
 use crate::db::Timestamp;
 use crate::outbox::Leased;
-use crate::store::connection::Destination;
-use crate::store::connection::outcome::{Failure, FailureKind, Receipt};
 
 /// What an attempt changed about the question whether the destination has the message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

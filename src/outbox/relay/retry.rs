@@ -6,10 +6,10 @@ use connector::erp::MessageType;
 
 use super::policy::{DeliveryPolicy, Jitter};
 use super::report::{FinishedAttempt, Next};
+use crate::connections::connection::outcome::{Failure, FailureKind};
 use crate::db::Timestamp;
 use crate::outbox::attempt::AttemptCode;
 use crate::outbox::{Kind, State};
-use crate::store::connection::outcome::{Failure, FailureKind};
 
 /// After an attempt that does not count, the backoff is at most that after this many failures. So a
 /// message waits no longer than the circuit breaker does, and is due when the destination is back.
@@ -193,11 +193,11 @@ fn failing_for(attempt: &FinishedAttempt, now: Timestamp) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::connections::connection::Destination;
+    use crate::connections::connection::outcome::Receipt;
     use crate::outbox::Leased;
     use crate::outbox::State::{DeadLetter, Delivered, Rejected, Waiting, Withdrawn};
     use crate::outbox::relay::report::{Report, Uncertainty};
-    use crate::store::connection::Destination;
-    use crate::store::connection::outcome::Receipt;
 
     const HOUR: u64 = 3_600;
 

@@ -1,16 +1,16 @@
 //! What a clerk repairs without a shell, and what a read-only key cannot.
 
-use order_service::store::connection::{Connection, Destination};
+use order_service::connections::connection::{Connection, Destination};
 use serde_json::{Value, json};
-
-use super::browser::{Browser, browse};
-use super::decisions::{SCOPES, decisions, key_of};
 use support::database::Dialect;
 use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::odoo::{FakeOdoo, OPTIONS};
 use support::relay::{FAST, ManualRelay, SECRET, create, remote, set, shop_with};
 use support::world::{TENANT, World, prove};
+
+use super::browser::{Browser, browse};
+use super::decisions::{SCOPES, decisions, key_of};
 
 /// Connects the tenant to an Odoo, which the desk can reach too. Returns the shop.
 pub async fn shop_with_odoo(world: &World, odoo: &FakeOdoo) -> Caller {

@@ -6,8 +6,8 @@ use std::time::Duration;
 use connector::Failure;
 use connector::erp::{Gateway, MessageType, Outgoing};
 use model::body::Body;
-use order_service::connectors;
-use order_service::store::connection::Connection;
+use order_service::connections::connection::Connection;
+use order_service::connections::connectors;
 use serde_json::{Value, json};
 use support::conformance::Trial;
 

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 
 use inbox::Inbox;
 use model::time::Timestamp;
-use order_service::store::connection::{Connection, Destination};
+use order_service::connections::connection::{Connection, Destination};
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 use support::erp::{Request, http_response};

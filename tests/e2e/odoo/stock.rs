@@ -2,7 +2,7 @@
 
 use connector::Failure;
 use connector::stock::{Figure, Figures};
-use order_service::store::connection::Connection;
+use order_service::connections::connection::Connection;
 use serde_json::{Value, json};
 use support::world::{World, on_postgres};
 

@@ -7,7 +7,7 @@ use connector::erp::{Gateway, MessageType, Target};
 use connector::{Failure, Receipt};
 use futures_util::future::join_all;
 use order_service::config::Secrets;
-use order_service::connectors::Gateways;
+use order_service::connections::connectors::Gateways;
 use serde_json::json;
 use support::conformance::{
     Trial, check_conformance, check_mappings, check_payment_notes, check_payments_after_restore,

@@ -2,7 +2,7 @@
 //! posted credit notes its refunds, to the cent.
 
 use connector::erp::Target;
-use order_service::store::connection::Connection;
+use order_service::connections::connection::Connection;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 use support::lossy_proxy::LossyProxy;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use connector::Failure;
 use connector::erp::Target;
 use connector::stock::{Figure, Figures};
-use order_service::store::connection::Connection;
+use order_service::connections::connection::Connection;
 use serde_json::{Value, json};
 use support::world::{World, on_postgres};
 

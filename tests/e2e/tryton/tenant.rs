@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use connector::erp::Target;
 use order_service::config::{Config, Secrets};
-use order_service::store::connection::{Connection, Destination};
+use order_service::connections::connection::{Connection, Destination};
 use serde_json::{Value, json};
 use support::http::Caller;
 use support::relay::{FAST, ManualRelay, relay_config, set};

@@ -1,10 +1,9 @@
 //! Authentication and scopes are checked on every request, including replays, and idempotency keys
 //! are scoped to a tenant and a client.
 
+use order_service::access::api_key;
 use order_service::db::Db;
-use order_service::store::api_key;
 use serde_json::{Value, json};
-
 use support::database::Database;
 use support::http::Caller;
 use support::orders::{Tally, smallest};

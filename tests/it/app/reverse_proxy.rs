@@ -2,8 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use order_service::store::shop::WEBHOOK_PREFIX;
-
+use order_service::connections::shop::WEBHOOK_PREFIX;
 use support::nginx::Nginx;
 use support::ports::free_port;
 use support::raw::{RawConnection, RawResponse};

@@ -3,15 +3,14 @@
 
 use std::time::Duration;
 
+use order_service::access::api_key;
 use order_service::commands::cancelled_at_erp::CancelledAtErp;
 use order_service::commands::{CommandRequest, Service};
 use order_service::db::{Db, Pools};
 use order_service::idempotency::key::IdempotencyKey;
 use order_service::idempotency::response::Outcome;
-use order_service::store::api_key;
 use reqwest::Method;
 use serde_json::json;
-
 use support::erp::FakeErp;
 use support::http::send;
 use support::relay::{ManualRelay, create, order, shop_with};

@@ -6,18 +6,19 @@ pub mod recipes;
 use std::collections::BTreeMap;
 
 use chrono::{DateTime, TimeDelta, Utc};
+use order_service::access::api_key::SCOPES;
 use order_service::commands::{SPECS, Spec};
 use order_service::idempotency::claim::operation_id;
-use order_service::store::api_key::SCOPES;
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use crate::api::contract::{made, operation_of};
-use recipes::{Call, RECIPES, Recipe, Step};
 use support::database::Database;
 use support::http::{Caller, Response, send};
 use support::transaction::OpenTransaction;
 use support::world::{CLIENT, TENANT, World, on_both_databases, on_postgres};
+
+use crate::api::contract::{made, operation_of};
+
+use recipes::{Call, RECIPES, Recipe, Step};
 
 /// The commands of the program, each with its recipe.
 fn commands() -> Vec<(Spec, &'static Recipe)> {

@@ -3,16 +3,16 @@
 use futures_util::future::join_all;
 use order_service::commands::put_stock_levels::MAX_SKUS;
 use order_service::db::LOCK_WAIT;
-use order_service::store::stock::Quantity;
-use order_service::store::stock::bulk::{self, NewLevel, PutAll};
+use order_service::stock::Quantity;
+use order_service::stock::bulk::{self, NewLevel, PutAll};
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use super::stock::{level, put, warehouse};
-use crate::workers::retention::plans::statements_of;
 use support::http::{Caller, Response, send};
 use support::transaction::{OpenTransaction, until_waiting};
 use support::world::{TENANT, World, on_both_databases, on_either_database, on_postgres};
+
+use super::stock::{level, put, warehouse};
+use crate::workers::retention::plans::statements_of;
 
 async fn put_all(caller: &Caller, key: &str, items: Value) -> Response {
     let body = json!({ "items": items });

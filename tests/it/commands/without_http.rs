@@ -1,14 +1,14 @@
 //! `Service::submit` works without HTTP.
 
+use std::time::Duration;
+
+use order_service::access::api_key::{self, Principal};
 use order_service::commands::create_order::CreateOrder;
 use order_service::commands::{CommandRequest, Service};
 use order_service::db::{Db, Pools};
 use order_service::idempotency::key::IdempotencyKey;
 use order_service::idempotency::response::Outcome;
 use order_service::problem::{Code, Problem};
-use order_service::store::api_key::{self, Principal};
-use std::time::Duration;
-
 use support::database::{Database, Dialect};
 use support::orders::{Tally, smallest};
 use support::settings::config;

@@ -4,9 +4,8 @@
 use std::time::Duration;
 
 use order_service::config::{Config, Secrets};
-use order_service::store::connection::{Connection, Destination};
+use order_service::connections::connection::{Connection, Destination};
 use serde_json::{Value, json};
-
 use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::process::{self, Process};

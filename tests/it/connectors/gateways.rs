@@ -5,8 +5,8 @@ use std::time::Duration;
 use connector::Failure;
 use connector::erp::{Gateway, MessageType};
 use order_service::config::Secrets;
-use order_service::connectors::{Gateways, drivers};
-use order_service::store::connection::{Connection, Destination, NO_ERP};
+use order_service::connections::connection::{Connection, Destination, NO_ERP};
+use order_service::connections::connectors::{Gateways, drivers};
 use serde_json::json;
 use support::conformance::{
     Trial, check_conformance, check_payment_notes, check_payments_after_restore,

@@ -3,7 +3,7 @@
 
 use connector::erp::{Gateway, MessageType, Outgoing};
 use connector::{Failure, Receipt};
-use order_service::store::connection::Connection;
+use order_service::connections::connection::Connection;
 use serde_json::{Value, json};
 
 mod bookkeeping;

@@ -5,9 +5,8 @@ use std::io::Write;
 use std::net::TcpListener;
 use std::thread::JoinHandle;
 
-use order_service::store::connection::Destination;
+use order_service::connections::connection::Destination;
 use serde_json::json;
-
 use support::erp::{FakeErp, Request, Step, http_response, read};
 use support::relay::{
     ManualRelay, create, end_settle_window, make_due, operation, order, outcomes, remote, set,

@@ -6,7 +6,7 @@ use connector::Failure;
 use connector::erp::{Gateway, MessageType, Outgoing};
 use connector::outcome::FailureKind;
 use order_service::config::Secrets;
-use order_service::store::connection::{Connection, Destination};
+use order_service::connections::connection::{Connection, Destination};
 use serde_json::{Value, json};
 use support::http::Caller;
 use support::relay::{SECRET, remote};

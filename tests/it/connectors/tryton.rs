@@ -6,7 +6,7 @@ use connector::{Failure, Receipt};
 use model::body::Body;
 use model::json::parse;
 use model::order::Order;
-use order_service::store::connection::Connection;
+use order_service::connections::connection::Connection;
 use serde_json::{Value, json};
 use support::process;
 use support::relay::{FAST, ManualRelay, SECRET, make_due, operation, order, outcomes, set};

@@ -2,11 +2,11 @@
 //! PostgreSQL. Like the service, these tests never run `ANALYZE`.
 
 use order_service::api::search::{self, Filter};
+use order_service::connections::shop::{OrderKey, events};
 use order_service::db::Db;
 use order_service::id::OrderId;
 use order_service::issues;
 use order_service::orders::rows::shipment;
-use order_service::store::shop::{OrderKey, events};
 use order_service_server::app::migrate;
 use support::database::Database;
 use support::settings::config;

@@ -1,13 +1,13 @@
 //! The security events of the audit log. Those of people are in `single_sign_on.rs`, and erasures
 //! in `tests/it/order/erase.rs`.
 
+use order_service::access::api_key;
 use reqwest::Method;
-
-use super::{VIEW_SCOPES, desk_request, signed_in};
-use order_service::store::api_key;
 use support::erp::{FakeErp, Step};
 use support::process;
 use support::world::{World, on_both_databases};
+
+use super::{VIEW_SCOPES, desk_request, signed_in};
 
 /// Runs a CLI command that must succeed, and returns its output.
 fn run(world: &World, command: &str, settings: &[(&str, &str)]) -> String {

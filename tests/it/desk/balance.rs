@@ -1,14 +1,14 @@
 //! An order's balance in the API and at the desk, and the forms that settle it.
 
 use order_service::commands::amend_order::AmendOrder;
-use order_service::store::connection::{Connection, Destination};
+use order_service::connections::connection::{Connection, Destination};
 use serde_json::{Value, json};
-
-use super::VIEW_SCOPES;
-use super::repairs::{Operator, decisions, values};
 use support::http::{Caller, Response};
 use support::relay::{ManualRelay, order, remote, set, submit};
 use support::world::{TENANT, World, on_both_databases};
+
+use super::VIEW_SCOPES;
+use super::repairs::{Operator, decisions, values};
 
 /// A paid order of three mugs at 10.00, which the sandbox ERP has.
 struct Fixture {

@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use order_service::store::connection::{Connection, Destination};
+use order_service::connections::connection::{Connection, Destination};
 use serde_json::json;
-
-use super::balance::assert_shows;
-use super::page_at;
 use support::erp::{FakeErp, Step};
 use support::orders::with;
 use support::process;
 use support::relay::{FAST, ManualRelay, SECRET, create, remote, set, shop_with};
 use support::wait::eventually;
 use support::world::{TENANT, World, on_both_databases, on_either_database};
+
+use super::balance::assert_shows;
+use super::page_at;
 
 /// The path of the page of the only order's first export.
 pub fn page_of_export(world: &World) -> String {

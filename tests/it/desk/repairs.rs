@@ -1,9 +1,8 @@
 //! The desk's repairs: mappings, addresses, confirmed retries, bulk actions and pauses.
 
+use order_service::connections::connection::{Connection, Destination};
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use super::{VIEW_SCOPES, desk_request, signed_in};
 use support::erp::{FakeErp, Step};
 use support::http::{Caller, Response};
 use support::odoo::{FakeOdoo, OPTIONS};
@@ -12,7 +11,7 @@ use support::relay::{
 };
 use support::world::{TENANT, World, on_either_database};
 
-use order_service::store::connection::{Connection, Destination};
+use super::{VIEW_SCOPES, desk_request, signed_in};
 
 const ALL_SCOPES: &[&str] = &[
     "orders:read",

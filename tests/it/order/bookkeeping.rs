@@ -18,12 +18,12 @@ use model::sale::{
     DocumentOrigin, DocumentStatus, ErpId, MailStatus, MisplacedRevenue, MoneyBooking, MoneyOrigin,
     MoneyStatus, NextInvoice, OpenItem, Sale, SaleBooks, SaleDocument, SaleMoney, UnassignedMoney,
 };
+use order_service::connections::connection::{self, Destination};
+use order_service::connections::shop::OrderKey;
 use order_service::db::{Db, Pool, Timestamp};
 use order_service::idempotency::Retention;
 use order_service::issues;
 use order_service::outbox::State;
-use order_service::store::connection::{self, Destination};
-use order_service::store::shop::OrderKey;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};

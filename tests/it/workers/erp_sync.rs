@@ -1,10 +1,9 @@
 //! Polling an ERP, against a fake that replays the responses of a real Odoo 19.
 //! `tests/e2e/tryton/poll.rs` polls a real Tryton.
 
+use order_service::connections::connection::{Connection, Destination};
 use order_service::db::{Db, Timestamp};
-use order_service::store::connection::{Connection, Destination};
 use serde_json::{Value, json};
-
 use support::http::Caller;
 use support::odoo::{FakeOdoo, OPTIONS};
 use support::process;

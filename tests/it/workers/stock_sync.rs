@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use order_service::commands::Service;
 use order_service::config::Config;
+use order_service::connections::connection::Destination;
 use order_service::db::Pools;
-use order_service::store::connection::Destination;
 use serde_json::Value;
 use stock_sync::StockSyncer;
 use support::odoo::OPTIONS;

@@ -10,18 +10,18 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
+use order_service::access::api_key;
 use order_service::db::Db;
-use order_service::store::api_key;
-
-use super::checker::check;
-use super::event::{self, Entry, Observed, StoredResponse};
-use super::workload::{Draw, Fixture, TENANTS, group};
 use support::database::{Database, Dialect};
 use support::http::Caller;
 use support::orders::Tally;
 use support::process::Process;
 use support::settings::config;
 use support::wait::until;
+
+use super::checker::check;
+use super::event::{self, Entry, Observed, StoredResponse};
+use super::workload::{Draw, Fixture, TENANTS, group};
 
 /// Groups that are at work at a time.
 const SIDE_BY_SIDE: usize = 6;

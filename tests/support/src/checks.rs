@@ -8,13 +8,13 @@ use model::sale::{
     Dispatch, DocumentDetails, DocumentOrigin, DocumentStatus, ErpId, Sale, SaleBooks,
     SaleDocument, SaleLine,
 };
-use order_service::connectors;
+use order_service::connections::connection::{Connection, Destination};
+use order_service::connections::connectors;
 use order_service::db::Db;
 use order_service::issues::of_erp;
 use order_service::orders::ledger;
 use order_service::orders::rows::order;
 use order_service::orders::rows::order_check::{self, Check, Verdict};
-use order_service::store::connection::{Connection, Destination};
 use rust_decimal::Decimal;
 use serde_json::json;
 

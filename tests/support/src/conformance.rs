@@ -5,9 +5,9 @@ use chrono::TimeDelta;
 use connector::erp::mapping::Source;
 use connector::erp::{Gateway, Listed, Listing, MessageType, Outgoing};
 use connector::{Failure, Receipt};
-use order_service::connectors::Gateways;
+use order_service::connections::connection::Connection;
+use order_service::connections::connectors::Gateways;
 use order_service::db;
-use order_service::store::connection::Connection;
 use serde_json::json;
 
 /// The parameters of one conformance run.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use order_service::config::Secrets;
-use order_service::connectors::Gateways;
+use order_service::connections::connectors::Gateways;
 pub use server::connectors::register;
 
 /// [`Gateways::new`], with the connectors of the program.

@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use books::checks::ErpPoller;
+use order_service::access::api_key::internal;
 use order_service::commands::{Command, CommandRequest, Service};
 use order_service::config::{Config, Secrets};
+use order_service::connections::connection::{Connection, Destination};
 use order_service::db::{Db, Pool, Pools};
 use order_service::idempotency::key::IdempotencyKey;
 use order_service::idempotency::response::Outcome;
 use order_service::outbox::relay::lease::{self, LeasePolicy};
 use order_service::outbox::relay::{self, Relay};
 use order_service::outbox::{Leased, Queue};
-use order_service::store::api_key::internal;
-use order_service::store::connection::{Connection, Destination};
 use order_service::telemetry::metrics::{Metrics, PoolConnections};
 use serde_json::Value;
 

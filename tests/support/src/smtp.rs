@@ -11,7 +11,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use mailparse::{MailHeaderMap, ParsedMail, parse_mail};
-use order_service::store::connection::{Connection, Destination};
+use order_service::connections::connection::{Connection, Destination};
 
 use super::relay::{remote, set};
 use super::wait::until;

@@ -47,5 +47,5 @@ pub async fn eventually<T>(
 /// Waits until every cached API key and "has an ERP" has expired, as `key revoke` does. Call it
 /// after changing either in the database.
 pub async fn caches_expire() {
-    tokio::time::sleep(order_service::store::api_key::cache::TTL).await;
+    tokio::time::sleep(order_service::access::api_key::cache::TTL).await;
 }

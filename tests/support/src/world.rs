@@ -14,9 +14,9 @@ use actix_web::dev::ServerHandle;
 use actix_web::rt::task::JoinHandle;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
+use order_service::access::api_key;
 use order_service::db::{Db, OpenError};
 use order_service::id::TenantId;
-use order_service::store::api_key;
 use serde_json::Value;
 use server::app::{App, StartError};
 

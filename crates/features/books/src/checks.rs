@@ -24,16 +24,16 @@ use std::time::Duration;
 
 use connector::erp::Gateway;
 use connector::erp::changes::PAGE;
+use order_service::access::api_key::internal;
 use order_service::background;
 use order_service::commands::Service;
 use order_service::config::Config;
-use order_service::connectors::{self, Gateways};
+use order_service::connections::connection::Connection;
+use order_service::connections::connectors::{self, Gateways};
 use order_service::db::{Db, DbError, Pools, Timestamp};
 use order_service::id::TenantId;
 use order_service::orders::rows::order;
 use order_service::orders::rows::order_check::{self, RECENT};
-use order_service::store::api_key::internal;
-use order_service::store::connection::Connection;
 
 use crate::queries::{due_checks, poll};
 

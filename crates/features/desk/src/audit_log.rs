@@ -3,13 +3,13 @@
 use actix_web::HttpResponse;
 use askama::Template;
 use connector::erp::mapping::Source;
+use order_service::access::audit_log::Decision;
+use order_service::access::audit_log::security::{self, Action};
 use order_service::db::Cursor;
 use order_service::id::OrderId;
 use order_service::issues::health::ConnectionId;
 use order_service::orders::rows::order::excerpt;
 use order_service::problem::Problem;
-use order_service::store::audit_log::Decision;
-use order_service::store::audit_log::security::{self, Action};
 
 use super::display::{DisplayTime, decision};
 use super::layout::Layout;

@@ -4,11 +4,11 @@ use std::fmt;
 
 use askama::filters::HtmlSafe;
 use model::ledger::{Ledger, OrderState, PaymentStatus, Stop};
+use order_service::connections::connection::outcome::Outcome;
 use order_service::issues::health::HealthState;
 use order_service::orders::rows::order::{Fulfilment, Status};
 use order_service::orders::rows::order_check::Verdict;
 use order_service::outbox::State;
-use order_service::store::connection::outcome::Outcome;
 
 /// A short status that displays as a `<span>`. It contains no user input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

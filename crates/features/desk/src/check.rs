@@ -4,13 +4,13 @@ use askama::Template;
 use model::comparison::{ComparedLine, Comparison, DifferenceKind, Figure};
 use model::ledger::{Balance, DocumentKind, Ledger};
 use model::money::Currency;
+use order_service::access::audit_log::Decision;
 use order_service::db::{Db, DbError};
 use order_service::id::TenantId;
 use order_service::issues;
 use order_service::orders::rows::order::OrderRow;
 use order_service::orders::rows::order_check::{Check, STAFF, Verdict};
 use order_service::orders::verdicts::{self, Checking};
-use order_service::store::audit_log::Decision;
 use rust_decimal::Decimal;
 
 use super::badge;

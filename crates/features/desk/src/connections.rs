@@ -7,15 +7,14 @@ use inbox::ShopApis;
 use notify::recipients::{self, Channel, Recipient};
 use order_service::commands::Command;
 use order_service::commands::pause_connection::PauseConnection;
-use order_service::connectors;
+use order_service::connections::connection::{self, Destination};
+use order_service::connections::{connectors, shop};
 use order_service::db::{Db, DbError};
 use order_service::id::TenantId;
 use order_service::issues::health::{self, ConnectionId, Health, HealthState};
 use order_service::orders::rows::order::channels;
 use order_service::outbox::relay;
 use order_service::problem::{Code, Problem};
-use order_service::store::connection::{self, Destination};
-use order_service::store::shop;
 
 use super::badge::{self, Badge};
 use super::display::DisplayTime;

@@ -3,7 +3,7 @@
 use actix_web::HttpResponse;
 use askama::Template;
 use connector::erp::mapping::Source;
-use order_service::connectors::Gateways;
+use order_service::connections::connectors::Gateways;
 use order_service::db::{Db, DbError};
 use order_service::id::TenantId;
 use order_service::issues;

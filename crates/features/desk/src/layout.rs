@@ -1,8 +1,8 @@
 //! The layout shared by all pages: navigation, user, issue count and flash message.
 
+use order_service::access::api_key::Principal;
 use order_service::db;
 use order_service::id::TenantId;
-use order_service::store::api_key::Principal;
 
 /// The data of the page layout.
 pub struct Layout {

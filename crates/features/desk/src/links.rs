@@ -1,13 +1,13 @@
 //! Links to an order in its shop and in the ERP.
 
 use actix_web::HttpResponse;
-use order_service::connectors;
+use order_service::connections::connection::{self, Destination};
+use order_service::connections::connectors;
+use order_service::connections::shop::{self, Shop};
 use order_service::db::{Db, DbError};
 use order_service::id::{OrderId, TenantId};
 use order_service::orders::rows::order;
 use order_service::problem::{Code, Problem};
-use order_service::store::connection::{self, Destination};
-use order_service::store::shop::{self, Shop};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::queries::Entry;

@@ -7,12 +7,12 @@ use connector::erp::mapping::{Candidate, MAX_CANDIDATES, Mappings, Source};
 use connector::erp::text::attributes;
 use order_service::commands::Command;
 use order_service::commands::set_mapping::SetMapping;
-use order_service::connectors::Gateways;
+use order_service::connections::connection::{self, Destination};
+use order_service::connections::connectors::Gateways;
 use order_service::db::{Db, DbError};
 use order_service::id::TenantId;
 use order_service::issues::dead_letters::{self, DeadLetterCursor};
 use order_service::problem::{Code, Problem};
-use order_service::store::connection::{self, Destination};
 
 use super::command::{self, is_done_or_unnecessary, key_for};
 use super::display::counted;

@@ -4,8 +4,8 @@ use connector::erp::options::Named;
 use connector::erp::sale_options::SaleOptions;
 use model::ledger::{Ledger, RefundEntry, ReversedPayment};
 use model::refund::ReturnedVia;
+use order_service::connections::connection::Connection;
 use order_service::orders::history::{EventData, HistoryEvent};
-use order_service::store::connection::Connection;
 use rust_decimal::Decimal;
 
 /// The method of a payment that went in none of the ways that are known for its order.

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use actix_web::HttpResponse;
 use askama::Template;
 use chrono::{DurationRound, TimeDelta};
+use order_service::connections::connection::Destination;
 use order_service::db::{self, Db, DbError};
 use order_service::id::TenantId;
 use order_service::issues::health::{self, ConnectionId, Health, HealthState};
 use order_service::issues::{self, Tally};
 use order_service::orders::rows::order::channels;
 use order_service::problem::Problem;
-use order_service::store::connection::Destination;
 
 use super::books::BooksSummary;
 use super::chart::{Column, Histogram, axis_top, columns};

@@ -9,6 +9,7 @@ use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Bool, Text, Timestamp};
 use model::money::Currency;
 use model::order::Order;
+use order_service::access::audit_log::Decision;
 use order_service::db::schema::{audit_log, issues, operations, orders, outbox};
 use order_service::db::{self, Cursor, Db, DbError, Unprepared};
 use order_service::id::{OrderId, TenantId};
@@ -18,7 +19,6 @@ use order_service::orders::ledger;
 use order_service::orders::rows::order::excerpt::excerpt;
 use order_service::orders::rows::order::{self, Fulfilment, OrderRow, Status, StoredFulfilment};
 use order_service::outbox::{Kind, State};
-use order_service::store::audit_log::Decision;
 use order_service::{after_cursor, on_db};
 use rust_decimal::Decimal;
 

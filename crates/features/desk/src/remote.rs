@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use connector::Failure;
 use connector::erp::Gateway;
+use order_service::connections::connection::{self, Destination};
 use order_service::problem::Problem;
-use order_service::store::connection::{self, Destination};
 
 use super::request::DeskContext;
 

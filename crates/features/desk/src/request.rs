@@ -7,15 +7,15 @@ use actix_web::http::header::{HOST, LOCATION, ORIGIN, RETRY_AFTER};
 use actix_web::http::uri::Authority;
 use actix_web::{HttpMessage, HttpRequest, HttpResponse, Route, web};
 use askama::Template;
+use order_service::access::api_key::{Principal, session};
 use order_service::api::AppState;
 use order_service::api::http::trace_id::TraceId;
 use order_service::api::http::{body, path};
-use order_service::connectors::Gateways;
+use order_service::connections::connectors::Gateways;
 use order_service::db::{Db, DbError};
 use order_service::id::TenantId;
 use order_service::issues;
 use order_service::problem::{Code, Problem};
-use order_service::store::api_key::{Principal, session};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::display::MAX_COUNT;

@@ -6,6 +6,8 @@ use actix_web::http::StatusCode;
 use actix_web::http::header::{HeaderValue, ORIGIN, RETRY_AFTER, SET_COOKIE};
 use actix_web::{HttpRequest, HttpResponse, web};
 use askama::Template;
+use order_service::access::api_key::{self, Principal, session};
+use order_service::access::audit_log::security::{Action, Event};
 use order_service::api::AppState;
 use order_service::api::http::access::RequestNotes;
 use order_service::api::http::trace_id::TraceId;
@@ -13,8 +15,6 @@ use order_service::config::Config;
 use order_service::db::DbError;
 use order_service::id::TenantId;
 use order_service::problem::{Code, Problem};
-use order_service::store::api_key::{self, Principal, session};
-use order_service::store::audit_log::security::{Action, Event};
 
 use super::request::{
     SESSION, desk_path, finish, html, is_local, read_form, redirect, require_view_scopes,

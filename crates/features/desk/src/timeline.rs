@@ -5,11 +5,11 @@
 
 use connector::erp::MessageType;
 use model::money::Currency;
+use order_service::connections::connection::outcome::Outcome;
 use order_service::db;
 use order_service::orders::history::{EventData, HistoryEvent};
 use order_service::outbox::{Kind, State};
 use order_service::problem::Code;
-use order_service::store::connection::outcome::Outcome;
 
 use super::display::{DisplayTime, capitalized, command, decision, receiver, sentence, subject};
 use super::queries::MessageSummary;

@@ -16,13 +16,14 @@ use std::time::Duration;
 use connector::http::Client;
 use connector::shop::{ApiAccess, ShopApi, ShopConnector, ShopError, ShopErrorKind};
 use futures_util::future::join_all;
+use order_service::access::api_key::{self, internal};
 use order_service::commands::Service;
 use order_service::config::{Config, Secrets};
+use order_service::connections::connectors;
+use order_service::connections::shop::{self, Shop};
 use order_service::db::{Db, DbError, LOCK_WAIT, Pools};
 use order_service::problem::Problem;
-use order_service::store::api_key::{self, internal};
-use order_service::store::shop::{self, Shop};
-use order_service::{background, connectors, issues};
+use order_service::{background, issues};
 
 use crate::queries::{event_queue, shop_poll};
 

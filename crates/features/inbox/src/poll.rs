@@ -13,10 +13,10 @@ use chrono::TimeDelta;
 use connector::shop::{
     OrderStage, ShopApi, ShopConnector, ShopError, ShopErrorKind, Snapshot, Stage, Summary,
 };
+use order_service::connections::shop::events::{self, Event, Source};
+use order_service::connections::shop::{self, Shop, snapshots};
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::issues::{self, Issue, IssueCode, of_shop};
-use order_service::store::shop::events::{self, Event, Source};
-use order_service::store::shop::{self, Shop, snapshots};
 
 use super::plan::restore;
 use super::queries::{applied_snapshots, event_queue, shop_poll};

@@ -1,5 +1,5 @@
 //! The inbox's own queries. What the API and the list of issues also need is in
-//! [`order_service::store::shop`].
+//! [`order_service::connections::shop`].
 
 pub mod applied_snapshots;
 pub mod event_queue;

@@ -5,8 +5,8 @@
 //! orders tell the two apart: after a restore, some of them have vanished or have an earlier date.
 
 use connector::shop::ShopResult;
+use order_service::connections::shop::{Shop, snapshots};
 use order_service::db::{Db, DbError, Timestamp};
-use order_service::store::shop::{Shop, snapshots};
 
 use super::queries::{applied_snapshots, event_queue};
 use super::{Inbox, connector_of};

@@ -6,8 +6,8 @@
 //! a late snapshot, which may bring a payment, from being applied.
 
 use connector::shop::{Snapshot, Topic};
-use order_service::store::shop::events::{Event, Source};
-use order_service::store::shop::snapshots::ShopOrder;
+use order_service::connections::shop::events::{Event, Source};
+use order_service::connections::shop::snapshots::ShopOrder;
 
 use super::plan::EventKind;
 

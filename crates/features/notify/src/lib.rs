@@ -11,11 +11,11 @@ use connector::http::{Client, Peer, Request};
 use connector::outcome::{FailureKind, shortened};
 use order_service::background;
 use order_service::config::{Config, Secrets};
+use order_service::connections::connection::{self, Connection, Destination};
 use order_service::db::{Db, DbError, Pools, Timestamp};
 use order_service::id::TenantId;
 use order_service::issues::{self, health};
 use order_service::orders::verdicts;
-use order_service::store::connection::{self, Connection, Destination};
 use smtp::{Email, Mailers, SMTP};
 
 pub mod plan;

@@ -6,11 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use order_service::connections::connection::Destination;
 use order_service::db::Timestamp;
 use order_service::issues::OpenIssue;
 use order_service::issues::dead_letters::DeadLetterCode;
 use order_service::issues::health::{ConnectionId, Health, HealthState};
-use order_service::store::connection::Destination;
 use serde::{Deserialize, Serialize};
 
 /// The most causes that one notification lists.
@@ -221,10 +221,10 @@ fn attention(facts: &TenantFacts) -> News {
 mod tests {
     use super::*;
     use connector::erp::MessageType;
+    use order_service::connections::connection::outcome::Outcome;
     use order_service::issues::dead_letters::{DeadLetter, Reason};
     use order_service::issues::{Issue, IssueCode, StoredIssue};
     use order_service::outbox::Kind;
-    use order_service::store::connection::outcome::Outcome;
 
     fn at(minute: u64) -> Timestamp {
         Timestamp::default() + Duration::from_mins(minute)

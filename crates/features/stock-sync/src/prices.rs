@@ -9,10 +9,10 @@ use connector::Failure;
 use connector::price_sync::{Repriced, ShopPrice};
 use connector::shop::ShopApi;
 use connector::stock::{Catalogue, Progress};
+use order_service::connections::connection::{self, Destination};
+use order_service::connections::shop::Shop;
 use order_service::db::{Db, DbError};
 use order_service::issues::{Issue, IssueCode, of_shop};
-use order_service::store::connection::{self, Destination};
-use order_service::store::shop::Shop;
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use diesel::prelude::*;
+use order_service::connections::shop::stock_syncs::StockSync;
 use order_service::db::schema::stock_syncs as syncs;
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::id::TenantId;
 use order_service::on_db;
-use order_service::store::shop::stock_syncs::StockSync;
 
 /// The right to run a round.
 #[derive(Clone, Debug)]

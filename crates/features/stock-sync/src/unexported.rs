@@ -6,12 +6,12 @@ use connector::shop::ShopConnector;
 use connector::stock::Ordered;
 use inbox::queries::{applied_snapshots, event_queue};
 use model::order::{Order, OrderLine};
-use order_service::connectors;
+use order_service::connections::connectors;
+use order_service::connections::shop::{self, OrderKey, Shop, snapshots};
 use order_service::db::{Db, DbError};
 use order_service::issues::{self, Issue, IssueCode, IssueState};
 use order_service::orders::ledger;
 use order_service::orders::rows::order;
-use order_service::store::shop::{self, OrderKey, Shop, snapshots};
 use rust_decimal::Decimal;
 
 use super::unimported::{self, Fetched};

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use connector::shop::{ShopApi, ShopConnector, ShopResult, Stage};
+use order_service::connections::shop::{self, Shop, snapshots};
 use order_service::db::{Db, DbError};
 use order_service::orders::rows::order;
-use order_service::store::shop::{self, Shop, snapshots};
 
 /// The most pages of changed orders that a preview reads. With more, it only lowers quantities.
 const MAX_PAGES: u32 = 20;

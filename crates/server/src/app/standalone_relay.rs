@@ -11,9 +11,9 @@ use futures_util::FutureExt;
 use futures_util::future::join;
 use order_service::api::Readiness;
 use order_service::config::Config;
+use order_service::connections::shop::Missed;
 use order_service::db::Pools;
 use order_service::outbox::relay::Relay;
-use order_service::store::shop::Missed;
 use order_service::telemetry::metrics::Role;
 use tokio::sync::oneshot;
 

@@ -6,10 +6,10 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use inbox::queries::retention as inbox_rows;
+use order_service::access::api_key;
 use order_service::commands::key_expiry;
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::id::TenantId;
-use order_service::store::api_key;
 
 model::token_enum! {
     /// The steps of a sweep. Keys come first, because deleting a key also deletes its response.

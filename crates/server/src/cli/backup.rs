@@ -3,11 +3,11 @@
 use std::io::{Write, stdout};
 use std::path::Path;
 
+use order_service::access::api_key;
 use order_service::config::DatabaseUrl;
 use order_service::db::backup::{self, Restore};
 use order_service::db::{self, Db};
 use order_service::outbox::restored;
-use order_service::store::api_key;
 
 use super::CliError;
 use crate::app;

@@ -1,12 +1,12 @@
 //! Saving and checking connections, shared by the subcommands `erp`, `mail` and `shop`.
 
+use order_service::access::api_key;
+use order_service::access::audit_log::security::Action;
 use order_service::config::{Config, SECRET_PREFIX};
+use order_service::connections::connection::{self, Connection, Destination, NO_ERP};
 use order_service::db::{self, Db};
 use order_service::id::TenantId;
 use order_service::outbox::{self, relay};
-use order_service::store::api_key;
-use order_service::store::audit_log::security::Action;
-use order_service::store::connection::{self, Connection, Destination, NO_ERP};
 
 use super::{CliError, audit, describe_remote, printable, report};
 use crate::app;

@@ -6,9 +6,9 @@ use books::checks::ErpPoller;
 use clap::{Args, Subcommand};
 use connector::erp::bookkeeping::{self, Bookkeeping};
 use order_service::config::Config;
+use order_service::connections::connection::{Connection, Destination, find};
 use order_service::db::{Db, rfc3339};
 use order_service::id::TenantId;
-use order_service::store::connection::{Connection, Destination, find};
 
 use super::reconcile::{self, Reconcile};
 use super::{CliError, connection, open_existing, print_changes, report};

@@ -4,11 +4,11 @@ use std::io::{Write, stdout};
 use std::time::Duration;
 
 use clap::Subcommand;
+use order_service::access::api_key::{self, KeyInfo};
+use order_service::access::audit_log::security::Action;
 use order_service::config::{Config, DatabaseUrl};
 use order_service::db::{self, Db};
 use order_service::id::TenantId;
-use order_service::store::api_key::{self, KeyInfo};
-use order_service::store::audit_log::security::Action;
 
 use super::{CliError, audit, hint, open_existing};
 

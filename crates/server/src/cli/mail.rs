@@ -2,9 +2,9 @@
 
 use clap::{Args, Subcommand};
 use order_service::config::Config;
+use order_service::connections::connection::{Connection, Destination};
 use order_service::db::Db;
 use order_service::id::TenantId;
-use order_service::store::connection::{Connection, Destination};
 use smtp::{KINDS, SMTP, Sender};
 
 use super::connection::{self, reject_unsupported};

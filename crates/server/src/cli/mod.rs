@@ -18,10 +18,10 @@ pub(crate) mod stock;
 use std::fmt::Display;
 use std::io::{Write, stderr, stdout};
 
+use order_service::access::audit_log::security::{self, Action, Event};
 use order_service::config::Config;
 use order_service::db::Db;
 use order_service::id::TenantId;
-use order_service::store::audit_log::security::{self, Action, Event};
 use url::{Position, Url};
 
 use crate::app;

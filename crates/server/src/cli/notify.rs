@@ -6,12 +6,12 @@ use clap::{Args, Subcommand};
 use notify::Notifier;
 use notify::plan::Notification;
 use notify::recipients::{self, Channel, Recipient};
+use order_service::access::api_key;
+use order_service::access::audit_log::security::Action;
 use order_service::config::{Config, SECRET_PREFIX};
+use order_service::connections::connection::{self, Destination};
 use order_service::db::{self, Db, Pools};
 use order_service::id::TenantId;
-use order_service::store::api_key;
-use order_service::store::audit_log::security::Action;
-use order_service::store::connection::{self, Destination};
 use url::Url;
 
 use super::{CliError, audit, describe_remote, hint, open_existing, printable};

@@ -4,11 +4,11 @@ use std::io::{Write, stdout};
 
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser};
 use clap::{Args, Subcommand};
+use order_service::access::api_key;
+use order_service::access::api_key::person::{self, Grant, GrantedTo, Person, Role};
 use order_service::config::Config;
 use order_service::db::Db;
 use order_service::id::TenantId;
-use order_service::store::api_key;
-use order_service::store::api_key::person::{self, Grant, GrantedTo, Person, Role};
 
 use super::{CliError, open_existing, printable, report};
 

@@ -3,13 +3,13 @@
 use std::io::{Write, stdout};
 
 use clap::{Args, Subcommand};
+use order_service::access::audit_log::security::Action;
 use order_service::config::Config;
-use order_service::connectors;
+use order_service::connections::connection::{self, Destination};
+use order_service::connections::connectors;
+use order_service::connections::shop::{Shop, stock_syncs};
 use order_service::db::Db;
 use order_service::id::TenantId;
-use order_service::store::audit_log::security::Action;
-use order_service::store::connection::{self, Destination};
-use order_service::store::shop::{Shop, stock_syncs};
 use stock_sync::prices::plan::PricePlan;
 use stock_sync::syncs;
 

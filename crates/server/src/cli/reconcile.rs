@@ -9,9 +9,9 @@ use clap::Args;
 use connector::erp::sandbox;
 use indicatif::{ProgressBar, ProgressStyle};
 use order_service::config::Config;
+use order_service::connections::connection::{self, Destination};
 use order_service::db::{Pool, Timestamp};
 use order_service::id::TenantId;
-use order_service::store::connection::{self, Destination};
 
 use super::{CliError, hint, open_existing, printable};
 use crate::app;

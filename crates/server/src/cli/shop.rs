@@ -8,15 +8,15 @@ use connector::erp::webhook::ShopWebhook;
 use connector::shop::{KEY_IN_URL, ShopConnector};
 use inbox::queries::{applied_snapshots, event_queue};
 use inbox::{ShopApis, save_shop};
+use order_service::access::api_key;
+use order_service::access::audit_log::security::Action;
 use order_service::config::{Config, SECRET_PREFIX};
-use order_service::connectors;
+use order_service::connections::connection::{Connection, Destination, NO_ERP};
+use order_service::connections::connectors;
+use order_service::connections::shop::{self, Shop};
 use order_service::db::{self, Db};
 use order_service::id::TenantId;
 use order_service::issues::health::ConnectionId;
-use order_service::store::api_key;
-use order_service::store::audit_log::security::Action;
-use order_service::store::connection::{Connection, Destination, NO_ERP};
-use order_service::store::shop::{self, Shop};
 use serde_json::{Value, json};
 
 use super::{CliError, audit, connection, describe_remote, hint, open_existing, printable};
@@ -147,7 +147,7 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
         Command::Show(shop_name) => change::show(&mut db, &shop_name)?,
         Command::Change(args) => change::run(&mut db, &args)?,
         Command::Check(shop_name) => {
-            let outbound = order_service::store::connection::find(
+            let outbound = order_service::connections::connection::find(
                 &mut db,
                 &shop_name.tenant,
                 destination(&shop_name)?,

@@ -3,15 +3,15 @@
 use std::io::{Write, stdout};
 
 use clap::{Args, Subcommand};
+use order_service::access::api_key;
+use order_service::access::audit_log::security::Action;
 use order_service::commands::Service;
 use order_service::config::Config;
+use order_service::connections::shop::stock_syncs::{self, StockSync};
+use order_service::connections::shop::{self, Shop};
 use order_service::db::{self, Db, Pools};
 use order_service::id::TenantId;
 use order_service::issues::health::ConnectionId;
-use order_service::store::api_key;
-use order_service::store::audit_log::security::Action;
-use order_service::store::shop::stock_syncs::{self, StockSync};
-use order_service::store::shop::{self, Shop};
 use stock_sync::plan::{StockChange, StockPlan};
 use stock_sync::{StockSyncer, syncs};
 

@@ -10,10 +10,10 @@ use diesel::prelude::*;
 use serde::{Deserialize, Serialize};
 
 use super::{OrderRow, by_shop_id};
+use crate::connections::shop::OrderKey;
 use crate::db::schema::orders;
 use crate::db::{Db, DbError, Timestamp};
 use crate::on_db;
-use crate::store::shop::OrderKey;
 
 /// What staff have booked. The names are stored, so they are frozen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,12 +6,12 @@ use connector::deadline::{await_response, work_until};
 use connector::erp::{Gateway, MessageType, Outgoing, Verification};
 use connector::http::{Peer, response_timeout};
 
-use crate::connectors::Gateways;
+use crate::connections::connection::Connection;
+use crate::connections::connection::outcome::{Failure, Receipt};
+use crate::connections::connectors::Gateways;
 use crate::outbox::Leased;
 use crate::outbox::relay::deliver::Transport;
 use crate::outbox::relay::policy::DeliveryPolicy;
-use crate::store::connection::Connection;
-use crate::store::connection::outcome::{Failure, Receipt};
 
 pub(in crate::outbox::relay) struct ToErp(Box<dyn Gateway>);
 

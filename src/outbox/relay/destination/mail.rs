@@ -7,11 +7,11 @@ use std::time::Instant;
 use connector::erp::Verification;
 use smtp::{Email, Mailer, Mailers};
 
+use crate::connections::connection::Connection;
+use crate::connections::connection::outcome::{Failure, Receipt};
 use crate::outbox::Leased;
 use crate::outbox::relay::deliver::Transport;
 use crate::outbox::relay::policy::DeliveryPolicy;
-use crate::store::connection::Connection;
-use crate::store::connection::outcome::{Failure, Receipt};
 
 pub(in crate::outbox::relay) struct ToMail(Mailer);
 

@@ -10,13 +10,13 @@ use connector::http::{Peer, nothing_changed, response_timeout};
 use connector::shop::{ShopGateway, ShopMessage, ShopOutgoing, Subject};
 use model::json;
 
-use crate::connectors::{self, Gateways};
+use crate::connections::connection::outcome::{Failure, Receipt};
+use crate::connections::connection::{Connection, NO_ERP};
+use crate::connections::connectors::{self, Gateways};
 use crate::db;
 use crate::outbox::relay::deliver::Transport;
 use crate::outbox::relay::policy::DeliveryPolicy;
 use crate::outbox::{Kind, Leased};
-use crate::store::connection::outcome::{Failure, Receipt};
-use crate::store::connection::{Connection, NO_ERP};
 
 const ACCEPTED: Receipt = Receipt {
     erp_reference: None,

@@ -3,16 +3,16 @@
 use std::io::Read;
 
 use flate2::read::GzDecoder;
+use order_service::access::api_key::SCOPES;
 use order_service::commands::{SPECS, Spec};
-use order_service::store::api_key::SCOPES;
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use super::{closed, examples_of, faults, made, operation_of, operations, resolved};
 use support::database::Dialect;
 use support::http::{Caller, Response, send};
 use support::orders::smallest;
 use support::world::{World, prove};
+
+use super::{closed, examples_of, faults, made, operation_of, operations, resolved};
 
 /// Headers of the transport and of CORS, which no operation declares.
 const OF_EVERY_ANSWER: &[&str] = &[

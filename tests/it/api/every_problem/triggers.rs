@@ -2,19 +2,19 @@
 
 use std::collections::BTreeSet;
 
+use order_service::access::api_key::SCOPES;
 use order_service::problem::Code;
-use order_service::store::api_key::SCOPES;
 use reqwest::StatusCode;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
-
-use super::declared::Operation;
-use crate::commands::every_command::recipes::Call;
-use crate::commands::every_command::{Names, ask, filled, request};
 use support::database::Database;
 use support::head::Head;
 use support::http::{Caller, Response, send};
 use support::raw::{RawConnection, RawResponse};
 use support::world::{TENANT, World};
+
+use super::declared::Operation;
+use crate::commands::every_command::recipes::Call;
+use crate::commands::every_command::{Names, ask, filled, request};
 
 /// The key of the call that works. Whatever is asked before in a wrong way leaves it free.
 pub const KEY: &str = "walk";

@@ -21,7 +21,7 @@ impl Runner<'_, '_> {
     pub(super) fn set_rights(&mut self, client: usize, slot: usize, rights: Rights) {
         // A new key stands for a changed one whose cache entry has expired, without the wait.
         let tenant = &self.names.tenants[TENANT_OF[client]];
-        let secret = order_service::store::api_key::issue(
+        let secret = order_service::access::api_key::issue(
             self.fixture.db,
             &tenant.into(),
             CLIENTS[client],

@@ -4,8 +4,12 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use order_service::access::api_key;
 use order_service::db::Db;
-use order_service::store::api_key;
+use support::database::Database;
+use support::erp::FakeErp;
+use support::http::{Caller, Response, send};
+use support::relay::ManualRelay;
 
 use super::contract::{Model, TENANT_OF, Verdict, unrecorded};
 use super::requests::KeyedIntent;
@@ -13,10 +17,6 @@ use super::resolve;
 use super::rows::{self, Names};
 use super::spelling::Spelling;
 use super::step::{Rights, Step, Try};
-use support::database::Database;
-use support::erp::FakeErp;
-use support::http::{Caller, Response, send};
-use support::relay::ManualRelay;
 
 /// The clients. Two of one tenant, and one of another that has the name of the first.
 pub const CLIENTS: [&str; 3] = ["shop", "connector", "shop"];

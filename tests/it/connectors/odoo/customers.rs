@@ -3,7 +3,7 @@
 
 use connector::erp::{MessageType, Outgoing};
 use connector::{Failure, Receipt};
-use order_service::store::connection::Connection;
+use order_service::connections::connection::Connection;
 use serde_json::{Value, json};
 use support::odoo::{FakeOdoo, OPTIONS};
 use support::scripted::Action;

@@ -7,10 +7,9 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use futures_util::future::join;
-use order_service::store::connection::{Connection, Destination};
+use order_service::connections::connection::{Connection, Destination};
 use reqwest::Method;
 use serde_json::{Value, json};
-
 use support::erp::{FakeErp, Request, Step, http_response};
 use support::http::{Caller, send};
 use support::relay::{

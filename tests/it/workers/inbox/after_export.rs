@@ -1,17 +1,17 @@
 //! An order's life after its export: holding, reopening, amending, and what the shop is told.
 
-use order_service::store::connection::{Connection, Destination};
+use order_service::connections::connection::{Connection, Destination};
 use serde_json::{Value, json};
-
-use super::out_of_order::at;
-use super::poll::{Api, KEY, connect};
-use super::{codes, has_only, orders, text};
 use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::relay::{self, ManualRelay, connect_sandbox, remote, set};
 use support::scripted::Scripted;
 use support::woocommerce::{CHANNEL, Woo, inbox, work};
 use support::world::{TENANT, World, on_either_database};
+
+use super::out_of_order::at;
+use super::poll::{Api, KEY, connect};
+use super::{codes, has_only, orders, text};
 
 /// Sends an order twice, as if the first response was lost, and lets the inbox and the relay
 /// finish.

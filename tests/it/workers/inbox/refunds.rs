@@ -2,18 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use order_service::connections::shop;
 use order_service::issues;
-use order_service::store::shop;
 use serde_json::{Value, json};
-
-use super::issues::{order, send};
-use super::poll::{self, Api, poll};
-use super::{codes, figure, has, has_only, orders, text};
 use support::erp::FakeErp;
 use support::relay::{ManualRelay, connect};
 use support::scripted::{Action, Scripted};
 use support::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox};
 use support::world::{TENANT, World, on_either_database};
+
+use super::issues::{order, send};
+use super::poll::{self, Api, poll};
+use super::{codes, figure, has, has_only, orders, text};
 
 /// Leaves refund 31 of order 30 to an operator.
 pub(super) fn leave_to_operator(world: &World) {

@@ -2,8 +2,8 @@
 
 use inbox::queries::retention;
 use inbox::save_shop;
+use order_service::connections::shop;
 use order_service::db::LOCK_WAIT;
-use order_service::store::shop;
 use serde_json::{Value, json};
 use support::database::Database;
 use support::http::{Caller, send};

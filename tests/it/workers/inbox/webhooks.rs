@@ -2,13 +2,9 @@
 
 use std::time::Duration;
 
+use order_service::connections::shop;
 use order_service::db::Pool;
-use order_service::store::shop;
 use serde_json::json;
-
-use super::poll::{Api, KEY, connect, is_polled_soon};
-use crate::workers::relay::plans::assert_by_index;
-use crate::workers::retention::plans::{PLAN_OF, statements_of};
 use support::database::Dialect;
 use support::process;
 use support::relay::relay_config;
@@ -16,6 +12,10 @@ use support::scripted::Scripted;
 use support::wait::eventually;
 use support::woocommerce::{CHANNEL, Capture, SECRET, Woo};
 use support::world::{TENANT, World, on_both_databases};
+
+use super::poll::{Api, KEY, connect, is_polled_soon};
+use crate::workers::relay::plans::assert_by_index;
+use crate::workers::retention::plans::{PLAN_OF, statements_of};
 
 on_both_databases! {
     async fn signed_webhook_is_stored_verbatim(world: World) {

@@ -4,10 +4,10 @@
 use std::cell::Cell;
 
 use books::reconcile::reexport::{ReexportRequest, reexport};
+use order_service::connections::connection::{Connection, Destination};
 use order_service::db::Db;
 use order_service::orders::erase::EraseTarget;
 use order_service::outbox::restored::mark_outcomes_unknown;
-use order_service::store::connection::{Connection, Destination};
 use order_service_server::erasure::erase;
 use reqwest::Method;
 use serde_json::{Value, json};

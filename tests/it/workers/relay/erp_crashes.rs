@@ -1,8 +1,7 @@
 //! The ERP is up, but crashes on some messages. The others are still delivered.
 
-use order_service::store::connection::{Connection, Destination};
+use order_service::connections::connection::{Connection, Destination};
 use serde_json::json;
-
 use support::http::Caller;
 use support::odoo::{FakeOdoo, OPTIONS};
 use support::relay::{ManualRelay, create, make_due, remote, set};

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use order_service::commands::amend_order::AmendOrder;
+use order_service::connections::connection::Destination;
+use order_service::connections::connection::outcome::Failure;
 use order_service::db::Db;
 use order_service::outbox::relay::lease::{self, LeasePolicy};
 use order_service::outbox::relay::{RetryPlan, record};
 use order_service::outbox::{Queue, State};
-use order_service::store::connection::Destination;
-use order_service::store::connection::outcome::Failure;
 use serde_json::json;
 use support::database::Database;
 use support::erp::{FakeErp, Step};

@@ -1,11 +1,8 @@
 //! Tenants with no connection yet, with no ERP, or with a changed ERP.
 
 use actix_web::rt;
-use order_service::store::connection::{Connection, Destination};
+use order_service::connections::connection::{Connection, Destination};
 use serde_json::{Value, json};
-
-use crate::issues::list;
-use crate::workers::retention::{FORGOTTEN, age, clock_plus, sweep};
 use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::process;
@@ -15,6 +12,9 @@ use support::relay::{
 };
 use support::transaction::{OpenTransaction, until_waiting};
 use support::world::{TENANT, World, on_either_database, on_postgres};
+
+use crate::issues::list;
+use crate::workers::retention::{FORGOTTEN, age, clock_plus, sweep};
 
 /// A shop that may do everything, of a tenant of whose ERP nobody has said anything.
 fn shop(world: &World) -> Caller {

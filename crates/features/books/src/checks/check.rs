@@ -12,7 +12,9 @@ use model::comparison::{
 use model::ledger::Ledger;
 use model::payment::Payment;
 use model::sale::Sale;
-use order_service::connectors;
+use order_service::connections::connection::{self, Connection, Destination};
+use order_service::connections::connectors;
+use order_service::connections::shop::OrderKey;
 use order_service::db::{self, Db, DbError, Timestamp};
 use order_service::id::TenantId;
 use order_service::idempotency::Retention;
@@ -23,8 +25,6 @@ use order_service::orders::rows::order::{self, OrderRow};
 use order_service::orders::rows::order_check::{self, Check, RECENT, STAFF, Verdict};
 use order_service::orders::rows::payment;
 use order_service::orders::rows::shipment::{self, ShipmentRow};
-use order_service::store::connection::{self, Connection, Destination};
-use order_service::store::shop::OrderKey;
 
 use super::plan::{self, SaleFacts};
 use super::schedule::{self, DAILY, SOON, Watch};

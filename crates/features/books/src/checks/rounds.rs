@@ -17,10 +17,10 @@ use std::time::Duration;
 
 use connector::Failure;
 use connector::erp::{Gateway, Report, ReportRequest};
+use order_service::connections::connection::Destination;
 use order_service::db::{DbError, Timestamp};
 use order_service::orders::lifecycle;
 use order_service::outbox::{Queue, relay};
-use order_service::store::connection::Destination;
 use tokio::time::{Instant, sleep_until};
 
 use super::check::{self, Unchecked};

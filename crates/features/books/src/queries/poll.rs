@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use diesel::prelude::*;
+use order_service::connections::connection::{Connection, Destination, REWIND};
 use order_service::db::schema::connections::{
     destination, kind, next_poll_at, paused_at, poll_error, polled_until, table, tenant_id,
 };
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::id::TenantId;
 use order_service::on_db;
-use order_service::store::connection::{Connection, Destination, REWIND};
 
 /// How often an ERP is polled.
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -65,7 +65,7 @@ pub fn end(
 ) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(table.find((&erp.tenant_id, Destination::Erp)).filter(kind.eq(&erp.kind)))
         .filter(polled_until.eq(since))
-        .set((polled_until.eq(until), poll_error.eq(error.map(order_service::store::connection::outcome::storable))))
+        .set((polled_until.eq(until), poll_error.eq(error.map(order_service::connections::connection::outcome::storable))))
         .execute(conn))?;
     Ok(())
 }

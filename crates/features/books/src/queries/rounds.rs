@@ -6,12 +6,12 @@ use std::time::Duration;
 use diesel::dsl::sql;
 use diesel::prelude::*;
 use diesel::sql_types::Bool;
+use order_service::connections::connection::{Connection, Destination};
 use order_service::db::schema::connections::{
     destination, kind, next_poll_at, paused_at, poll_error, table,
 };
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::on_db;
-use order_service::store::connection::{Connection, Destination};
 
 use super::poll::is_due;
 
@@ -76,7 +76,7 @@ pub fn end(
 
     let row = table.find((&erp.tenant_id, Destination::Erp));
     on_db!(db, conn => diesel::update(row.filter(kind.eq(&erp.kind)))
-        .set((next_poll_at.eq(next_round), poll_error.eq(error.map(order_service::store::connection::outcome::storable))))
+        .set((next_poll_at.eq(next_round), poll_error.eq(error.map(order_service::connections::connection::outcome::storable))))
         .execute(conn))?;
     Ok(())
 }

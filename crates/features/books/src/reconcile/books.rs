@@ -7,10 +7,10 @@ use connector::erp::changes::PAGE;
 use connector::erp::{Report, ReportRequest};
 use model::comparison::{Comparison, DifferenceKind};
 use model::sale::Sale;
-use order_service::connectors;
+use order_service::connections::connection::{self, Connection, Destination};
+use order_service::connections::connectors;
 use order_service::issues::Issue;
 use order_service::orders::rows::order_check::Verdict;
-use order_service::store::connection::{self, Connection, Destination};
 
 use super::local::Order;
 use super::lost_money::LostMoney;

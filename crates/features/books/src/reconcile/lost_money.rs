@@ -11,6 +11,7 @@ use model::payment::Payment;
 use model::sale::{
     DocumentOrigin, MoneyBooking, MoneyOrigin, MoneyStatus, Sale, SaleMoney, payout_name,
 };
+use order_service::access::audit_log::{self, Entry};
 use order_service::db::{self, Db, DbError, Timestamp};
 use order_service::id::TenantId;
 use order_service::issues::{IssueCode, IssueState};
@@ -18,7 +19,6 @@ use order_service::orders::lifecycle::{self, ErpBacklog, Sender};
 use order_service::orders::money_issues::format_money;
 use order_service::orders::rows::order::{self, OrderRow};
 use order_service::orders::rows::payment;
-use order_service::store::audit_log::{self, Entry};
 use rust_decimal::Decimal;
 
 use super::CLIENT_ID;

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use diesel::prelude::*;
+use order_service::access::audit_log::{self, Entry};
 use order_service::db::schema::{orders, outbox};
 use order_service::db::{Db, DbError};
 use order_service::id::{OrderId, TenantId};
 use order_service::orders::rows::order::{self, Change, Status};
 use order_service::orders::{ledger, lifecycle};
 use order_service::outbox::{Cause, Kind, State};
-use order_service::store::audit_log::{self, Entry};
 use order_service::{on_db, outbox as messages};
 
 /// How long to wait for a concurrent transaction that has locked the order.

@@ -1,14 +1,14 @@
 //! Dead letters as the desk shows them: with their order, and whether a retry is safe.
 
 use connector::erp::Verification;
-use order_service::connectors::Gateways;
+use order_service::connections::connection::{self, Destination};
+use order_service::connections::connectors::Gateways;
 use order_service::db::{self, Db, DbError};
 use order_service::id::{OrderId, TenantId};
 use order_service::issues::dead_letters::{DeadLetter, Reason};
 use order_service::orders::rows::order::Status;
 use order_service::outbox::Kind;
 use order_service::outbox::relay::ToShop;
-use order_service::store::connection::{self, Destination};
 
 use super::money_in_message;
 use super::retry_safety::RetrySafety;

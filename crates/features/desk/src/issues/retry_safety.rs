@@ -1,10 +1,10 @@
 //! Whether a retry is safe: the advice shown beside every retry button.
 
 use connector::erp::Verification;
+use order_service::connections::connection::outcome::Outcome;
 use order_service::issues::dead_letters::DeadLetter;
 use order_service::orders::rows::order::Status;
 use order_service::outbox::Kind;
-use order_service::store::connection::outcome::Outcome;
 
 use crate::badge::{Badge, Tone};
 
@@ -151,11 +151,11 @@ impl RetrySafety {
 mod tests {
     use super::RetrySafety;
     use connector::erp::{MessageType, Verification};
+    use order_service::connections::connection::outcome::Outcome;
     use order_service::db::Timestamp;
     use order_service::issues::dead_letters::{DeadLetter, Reason};
     use order_service::orders::rows::order::Status;
     use order_service::outbox::Kind;
-    use order_service::store::connection::outcome::Outcome;
 
     fn dead_letter(kind: Kind, last_outcome: Outcome, in_doubt: bool) -> DeadLetter {
         DeadLetter {

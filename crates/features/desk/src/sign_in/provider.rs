@@ -19,8 +19,8 @@ use openidconnect::{
     IssuerUrl, Nonce, OAuth2TokenResponse, PkceCodeChallenge, PkceCodeVerifier, RedirectUrl,
     RequestTokenError, Scope, SubjectIdentifier, TokenResponse,
 };
+use order_service::access::api_key::person::Identity;
 use order_service::config::{Config, is_safe_for_secrets};
-use order_service::store::api_key::person::Identity;
 use serde::{Deserialize, Serialize};
 use url::Url;
 

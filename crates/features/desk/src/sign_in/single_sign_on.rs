@@ -7,13 +7,13 @@ use std::time::Duration;
 use actix_web::{HttpRequest, HttpResponse, web};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use order_service::access::api_key;
+use order_service::access::api_key::person::{self, Identity, Person};
 use order_service::api::AppState;
 use order_service::api::http::prefix;
 use order_service::api::http::trace_id::TraceId;
 use order_service::id::TenantId;
 use order_service::problem::{Code, Problem};
-use order_service::store::api_key;
-use order_service::store::api_key::person::{self, Identity, Person};
 use serde::{Deserialize, Serialize};
 use url::Url;
 

@@ -7,9 +7,9 @@
 
 use chrono::SubsecRound;
 use connector::shop::{ChangedOrders, Snapshot, Unlisted};
+use order_service::connections::shop::Shop;
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::issues::{Issue, IssueCode, IssueState, of_shop};
-use order_service::store::shop::Shop;
 
 use super::{MIN_PAGE, PAGE_OVERLAP, Poll, PollError};
 

@@ -1,13 +1,13 @@
-//! Saves the [snapshot](order_service::store::shop::snapshots) that the inbox has applied, and searches those
+//! Saves the [snapshot](order_service::connections::shop::snapshots) that the inbox has applied, and searches those
 //! of a shop.
 
 use diesel::dsl::{exists, not};
 use diesel::prelude::*;
+use order_service::connections::shop::snapshots::ShopOrder;
+use order_service::connections::shop::{OrderKey, Shop};
 use order_service::db::schema::{inbox_events, orders, shop_orders};
 use order_service::db::{Db, DbError};
 use order_service::on_db;
-use order_service::store::shop::snapshots::ShopOrder;
-use order_service::store::shop::{OrderKey, Shop};
 
 /// Up to `limit` snapshots of the orders that [hold stock](ShopOrder::holds_stock).
 pub fn holding_stock(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<String>, DbError> {

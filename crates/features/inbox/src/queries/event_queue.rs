@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use diesel::dsl::{exists, max};
 use diesel::prelude::*;
+use order_service::connections::shop::events::{Event, Source, first_pending, is_pending};
+use order_service::connections::shop::{OrderKey, Shop};
 use order_service::db::schema::{inbox_events as events, shops};
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::id::TenantId;
-use order_service::store::shop::events::{Event, Source, first_pending, is_pending};
-use order_service::store::shop::{OrderKey, Shop};
 use order_service::{of_order, on_db};
 
 use crate::queries::event_queue;

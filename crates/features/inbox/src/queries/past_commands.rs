@@ -1,11 +1,11 @@
 //! What the table `operations` says about the commands that an imported order has had.
 
 use diesel::prelude::*;
+use order_service::connections::shop::OrderKey;
 use order_service::db::schema::operations;
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::on_db;
 use order_service::orders::rows::order::OrderRow;
-use order_service::store::shop::OrderKey;
 
 /// When a client other than the shop changed the order, if that is the order's current content.
 /// `commands` are the names of the commands that change orders.

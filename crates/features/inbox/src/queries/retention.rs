@@ -7,11 +7,11 @@ use diesel::dsl::{exists, sql};
 use diesel::prelude::*;
 use diesel::sql_types::{Bool, Text};
 use model::email;
+use order_service::connections::shop::{OrderKey, events};
 use order_service::db::schema::{inbox_events, issues, shop_orders};
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::id::TenantId;
 use order_service::orders::rows::order;
-use order_service::store::shop::{OrderKey, events};
 use order_service::{load_skip_locked, of_order, on_db};
 
 /// The rows of a tenant in one of the three tables whose `forget_at` has passed.

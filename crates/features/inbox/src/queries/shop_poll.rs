@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use diesel::prelude::*;
+use order_service::connections::shop::Shop;
 use order_service::db::schema::{orders, shops};
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::on_db;
 use order_service::orders::rows::order::{Fulfilment, Status};
-use order_service::store::shop::Shop;
 
 /// The shops whose next poll is due.
 pub fn with_poll_due(db: &mut Db) -> Result<Vec<Shop>, DbError> {

@@ -9,8 +9,8 @@ use std::fmt;
 use clap::Arg;
 use connector::erp::bookkeeping;
 use order_service::config::SECRET_PREFIX;
-use order_service::connectors::driver;
-use order_service::store::connection::Connection;
+use order_service::connections::connection::Connection;
+use order_service::connections::connectors::driver;
 use serde_json::{Value, json};
 
 use super::options::{ALLOW_PRIVATE, ErpOptions, KIND, SECRET_ENV, URL, options_of};

@@ -4,9 +4,9 @@ use clap::builder::PossibleValuesParser;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, Error, FromArgMatches};
 use connector::erp::Driver;
-use order_service::connectors::{driver, drivers};
+use order_service::connections::connection::{Connection, Destination};
+use order_service::connections::connectors::{driver, drivers};
 use order_service::id::TenantId;
-use order_service::store::connection::{Connection, Destination};
 
 use crate::cli::CliError;
 use crate::cli::connection::reject_unsupported;

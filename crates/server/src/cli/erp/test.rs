@@ -10,8 +10,8 @@ use connector::erp::webhook::receiver_test::{
     CHANNEL, OrderTemplate, RULES, ReceiverTest, Verdict,
 };
 use order_service::config::Config;
+use order_service::connections::connection::{self, Destination};
 use order_service::id::TenantId;
-use order_service::store::connection::{self, Destination};
 use url::Url;
 
 use crate::app;

@@ -5,10 +5,10 @@
 
 use clap::Args;
 use connector::shop::KEY_IN_URL;
-use order_service::connectors;
+use order_service::connections::connection::{self, Connection};
+use order_service::connections::connectors;
+use order_service::connections::shop::{self, Shop};
 use order_service::db::Db;
-use order_service::store::connection::{self, Connection};
-use order_service::store::shop::{self, Shop};
 use serde_json::{Map, Value};
 
 use super::{ShopName, destination, find, save};

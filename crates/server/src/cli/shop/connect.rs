@@ -9,9 +9,9 @@ use connector::shop::{
 };
 use inbox::ShopApis;
 use order_service::config::Config;
+use order_service::connections::connection::{self, Connection};
+use order_service::connections::shop::{self, Shop};
 use order_service::db::Db;
-use order_service::store::connection::{self, Connection};
-use order_service::store::shop::{self, Shop};
 use serde_json::{Map, Value};
 use url::Url;
 

@@ -5,9 +5,9 @@ use std::io::{Write, stdout};
 
 use connector::shop::FieldMeaning;
 use inbox::queries::applied_snapshots;
-use order_service::connectors;
+use order_service::connections::connectors;
+use order_service::connections::shop::Shop;
 use order_service::db::Db;
-use order_service::store::shop::Shop;
 
 use crate::cli::{CliError, printable};
 

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use order_service::config::Secrets;
-use order_service::store::connection::outcome::{Failure, Outcome, Receipt};
-use order_service::store::connection::{Connection, Destination};
+use order_service::connections::connection::outcome::{Failure, Outcome, Receipt};
+use order_service::connections::connection::{Connection, Destination};
 use serde_json::json;
 use smtp::{Email, Mailer, Mailers};
 use support::ports::UNREACHABLE;

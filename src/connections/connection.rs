@@ -7,11 +7,11 @@ use std::time::Duration;
 use connector::erp::mapping::{Mappings, Source};
 use diesel::prelude::*;
 
+use crate::connections::connection::outcome::Outcome;
 use crate::db::schema::connections;
 use crate::db::{self, Clock, Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::orders::rows::order_check;
-use crate::store::connection::outcome::Outcome;
 use crate::{locked_on_db, on_db};
 
 mod destination;

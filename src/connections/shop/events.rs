@@ -99,7 +99,7 @@ pub fn is_pending() -> SqlLiteral<Bool> {
 }
 
 /// Filters `inbox_events`, `shop_orders` or `issues` by an
-/// [`OrderKey`](crate::store::shop::OrderKey).
+/// [`OrderKey`](crate::connections::shop::OrderKey).
 #[macro_export]
 macro_rules! of_order {
     ($table:ident, $key:expr) => {

@@ -6,10 +6,10 @@
 use diesel::prelude::*;
 
 use super::{LOCK_WAIT, hash, insert, is_valid_id, secret, tenant_exists, valid};
+use crate::access::audit_log::security::{self, Action, Event};
 use crate::db::schema::{api_keys, people};
 use crate::db::{Db, DbError};
 use crate::id::TenantId;
-use crate::store::audit_log::security::{self, Action, Event};
 use crate::{on_db, text_enum};
 
 text_enum! {

@@ -7,12 +7,12 @@ use std::time::Duration;
 use diesel::prelude::*;
 use sha2::{Digest, Sha256};
 
+use super::audit_log::security::{self, Action, Event};
 use crate::db::schema::{api_keys, clients, tenants};
 use crate::db::{self, Clock, Db, DbError};
 use crate::id::TenantId;
 use crate::on_db;
 use crate::problem::{Code, Problem};
-use crate::store::audit_log::security::{self, Action, Event};
 
 pub mod cache;
 pub mod internal;

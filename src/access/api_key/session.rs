@@ -7,10 +7,10 @@ use std::time::Duration;
 use diesel::prelude::*;
 
 use super::{KeyRow, LOCK_WAIT, Principal, hash, secret, valid};
+use crate::access::audit_log::security::{self, Event};
 use crate::db::schema::{api_keys, desk_sessions, people};
 use crate::db::{Clock, Db, DbError};
 use crate::on_db;
-use crate::store::audit_log::security::{self, Event};
 
 /// The lifetime of a session: a long working day.
 pub const LIFETIME: Duration = Duration::from_hours(12);

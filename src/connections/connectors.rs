@@ -11,9 +11,9 @@ use connector::erp::{Capabilities, Driver, Gateway};
 use connector::shop::ShopConnector;
 use connector::{Access, Failure, Secrets, Settings, http};
 
+use super::connection::{self, Destination};
 use crate::db::{Db, DbError};
 use crate::id::TenantId;
-use crate::store::connection::{self, Destination};
 
 /// The connectors that a program is built with.
 #[allow(missing_debug_implementations, reason = "connectors have no Debug")]
