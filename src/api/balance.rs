@@ -1,6 +1,6 @@
 //! The `balance` of an order: its [`Ledger`] as the API shows it.
 
-use model::ledger::{Goods, Ledger, Stop};
+use ledger::{Goods, Ledger, Stop};
 use model::order::OrderLine;
 use rust_decimal::Decimal;
 use serde::Serialize;

@@ -2,8 +2,8 @@
 //! without the order's `ETag`.
 
 use actix_web::HttpResponse;
+use ledger::comparison::{ComparedPayment, Comparison, Figure};
 use model::body::Body;
-use model::comparison::{ComparedPayment, Comparison, Figure};
 use model::json::Json;
 use serde::Serialize;
 use serde_json::{Value, json};

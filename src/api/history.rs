@@ -1,7 +1,7 @@
 //! The history of an order, for support and audits.
 
 use actix_web::HttpResponse;
-use model::ledger::ReversalEntry;
+use ledger::ReversalEntry;
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;

@@ -46,10 +46,10 @@ use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::response::operation_path;
 use crate::on_db;
-use crate::orders::ledger;
 use crate::orders::rows::order::{self, Fulfilment, PaymentStatus, Status, order_path};
 use crate::orders::rows::order_check::Verdict;
 use crate::orders::rows::shipment::{self, ShipmentRow};
+use crate::orders::stored_ledger;
 use crate::problem::{Code, Links};
 
 /// Create an order
@@ -673,7 +673,7 @@ fn find(
         let Some(order) = row else { return Ok(None) };
         let lines = order::lines(db, tenant_id, order_id)?;
         let shipped = load_shipments(db, tenant_id, slice::from_ref(&order))?;
-        let Some(ledger) = ledger::find(db, tenant_id, order_id)? else {
+        let Some(ledger) = stored_ledger::find(db, tenant_id, order_id)? else {
             return Ok(None);
         };
         let version = order.version;

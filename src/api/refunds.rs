@@ -2,9 +2,9 @@
 
 use actix_web::HttpResponse;
 use actix_web::web::Data;
+use ledger::RefundEntry;
 use model::body::Body;
 use model::json::Json;
-use model::ledger::RefundEntry;
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
@@ -28,9 +28,9 @@ use crate::commands::withdraw_refund::WithdrawRefund;
 use crate::db::{self, Db, DbError};
 use crate::id::TenantId;
 use crate::idempotency::response::operation_path;
-use crate::orders::ledger;
 use crate::orders::rows::order::order_path;
 use crate::orders::rows::refund::{self, Refund, RefundRow};
+use crate::orders::stored_ledger;
 use crate::problem::{Code, Links};
 
 /// Record a refund
@@ -213,7 +213,7 @@ fn find(
         let Some(row) = refund::find(db, tenant_id, refund_id)? else {
             return Ok(None);
         };
-        let ledger = ledger::find(db, tenant_id, &row.order_id)?;
+        let ledger = stored_ledger::find(db, tenant_id, &row.order_id)?;
         Ok(Some((
             row,
             ledger.and_then(|ledger| ledger.refund(refund_id).cloned()),

@@ -2,9 +2,9 @@
 
 use actix_web::HttpResponse;
 use actix_web::web::Data;
+use ledger::{Fulfilment, Ledger};
 use model::body::Body;
 use model::json::Json;
-use model::ledger::{Fulfilment, Ledger};
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;

@@ -5,8 +5,8 @@
 //! The inbox submits this command. A client of the API gets the same effect from `orders.put`,
 //! which rejects an amendment that the ERP cannot be sent.
 
+use ledger::LedgerEvent;
 use model::body::Body;
-use model::ledger::LedgerEvent;
 use model::order::Order;
 use model::order::id::ORDER_ID;
 

@@ -3,8 +3,8 @@
 //! decline.
 
 use connector::erp::Notice;
+use ledger::{LedgerEvent, StateEvent};
 use model::body::{Body, Text};
-use model::ledger::{LedgerEvent, StateEvent};
 use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, audit, cause, lock_order, order_output};

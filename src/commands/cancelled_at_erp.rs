@@ -2,8 +2,8 @@
 //!
 //! This command has no route. The ERP poller submits it.
 
+use ledger::{LedgerEvent, StateEvent};
 use model::body::{Body, Empty};
-use model::ledger::{LedgerEvent, StateEvent};
 use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, cause, lock_order, order_output};

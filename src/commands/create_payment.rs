@@ -1,8 +1,8 @@
 //! `payments.create`: records a full or partial payment. The payment, the order's paid amount and
 //! the outbox message for the ERP commit together.
 
+use ledger::{Ledger, LedgerEvent};
 use model::body::Body;
-use model::ledger::{Ledger, LedgerEvent};
 
 use super::{Command, Method, Spec, cause, check_message_limit, is_from_inbox, lock_order};
 use crate::id::OrderId;

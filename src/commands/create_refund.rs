@@ -1,9 +1,9 @@
 //! `refunds.create`: records money returned to the customer. The refund, the order's refunded
 //! amount and the outbox message for the ERP commit together.
 
+use ledger::{Ledger, LedgerEvent};
 use model::body::{Body, Violations, code};
 use model::json::Json;
-use model::ledger::{Ledger, LedgerEvent};
 use sha2::{Digest, Sha256};
 
 use super::{Command, Method, Spec, cause, is_from_inbox, lock_order};
@@ -13,7 +13,7 @@ use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::orders::rows::order::OrderRow;
 use crate::orders::rows::refund::{self, Refund, RefundRow};
-use crate::orders::{Update, ledger, lifecycle};
+use crate::orders::{Update, lifecycle, stored_ledger};
 use crate::outbox;
 use crate::problem::{Code, Links, Problem};
 
@@ -53,7 +53,7 @@ impl Command for CreateRefund {
 
         let refund_id = self.refund_id(&tx.request.tenant_id, &order);
         let event = LedgerEvent::Refunded(refund_id.clone(), self.0.clone());
-        let ledger = ledger::load(tx.db, &tx.request.tenant_id, &order)?;
+        let ledger = stored_ledger::load(tx.db, &tx.request.tenant_id, &order)?;
         self.reject_unknown_lines(tx, &ledger)?;
         let update = Update::of_ledger(tx.db, &tx.request.tenant_id, &order, ledger, event)?;
         let row = RefundRow {

@@ -1,9 +1,9 @@
 //! `shipments.create`: records that all or part of an order has shipped, and notifies the shop.
 
 use connector::shop::ShopMessage;
+use ledger::{Ledger, LedgerEvent};
 use model::body::{Body, Instant, List, Text, Violations};
 use model::json::Json;
-use model::ledger::{Ledger, LedgerEvent};
 use model::order::MAX_LINES;
 use model::shipment::{MAX_SHIPMENT_NAME, MAX_TRACKING_TEXT, MAX_TRACKING_URL, ShippedLine};
 
@@ -15,7 +15,7 @@ use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::orders::rows::order::{Fulfilment, OrderRow};
 use crate::orders::rows::shipment::{self, ShipmentRow};
-use crate::orders::{Update, ledger, lifecycle};
+use crate::orders::{Update, lifecycle, stored_ledger};
 use crate::problem::{Code, Links, Problem};
 
 /// The limit per order, because every read of an order loads all its shipments.
@@ -96,7 +96,7 @@ impl Command for CreateShipment {
         let tenant_id = &tx.request.tenant_id;
         let known = shipment::of_orders(tx.db, tenant_id, &[&order.order_id])?;
         self.reject_duplicate(&order, &known)?;
-        let ledger = ledger::load(tx.db, tenant_id, &order)?;
+        let ledger = stored_ledger::load(tx.db, tenant_id, &order)?;
         let (shipment, is_last) = self.with_items(&order, &ledger)?;
         let event = LedgerEvent::Shipped(shipment::Shipment {
             last: Some(is_last),

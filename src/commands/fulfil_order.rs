@@ -5,8 +5,8 @@
 //! in the shop only after a later payment or refund.
 
 use connector::shop::ShopMessage;
+use ledger::LedgerEvent;
 use model::body::{Body, Empty};
-use model::ledger::LedgerEvent;
 use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order_output};

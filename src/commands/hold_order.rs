@@ -1,7 +1,7 @@
 //! `orders.hold` and `orders.release`: stop the goods of an order for now, and let them ship again.
 
+use ledger::LedgerEvent;
 use model::body::{Body, Empty};
-use model::ledger::LedgerEvent;
 use model::order::id::ORDER_ID;
 
 use super::{

@@ -4,8 +4,8 @@
 //! An edit replaces an order that the ERP certainly does not have, and amends any other.
 
 use connector::erp::MessageType;
+use ledger::{Fulfilment, Ledger, LedgerEvent};
 use model::body::{Body, Violation};
-use model::ledger::{Fulfilment, Ledger, LedgerEvent};
 use model::order::Order;
 use model::order::diff::{self, ChangedField};
 use model::order::id::{ORDER_ID, may_be_chosen};
@@ -22,7 +22,7 @@ use crate::idempotency::operation;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::orders::rows::order::{self, OrderRow, Status};
-use crate::orders::{Update, ledger, rejected};
+use crate::orders::{Update, rejected, stored_ledger};
 use crate::outbox::{self, State};
 use crate::problem::{Code, Problem};
 
@@ -179,7 +179,7 @@ impl PutOrder {
         // The desired state counts by line, so the pieces that have left would count as the new
         // product, and the customer would never get it.
         if erp.follows_desired_state {
-            let ledger = ledger::load(tx.db, tenant_id, old)?;
+            let ledger = stored_ledger::load(tx.db, tenant_id, old)?;
             if replaces_shipped_product(&ledger, &self.order) {
                 let detail = "A line keeps its SKU once its goods have left. To order another \
                               product, add a line with a new lineId.";

@@ -4,8 +4,8 @@
 //!
 //! Only the desk submits this command.
 
+use ledger::Ledger;
 use model::body::{Body, PositiveDecimal, SignedDecimal, Text};
-use model::ledger::Ledger;
 use model::order::id::ORDER_ID;
 use model::payment::Reversal;
 use model::refund::ReturnedVia;
@@ -18,11 +18,11 @@ use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::orders::ledger;
 use crate::orders::money_issues::format_money;
 use crate::orders::rows::order::OrderRow;
 use crate::orders::rows::payment::Payment;
 use crate::orders::rows::refund::Refund;
+use crate::orders::stored_ledger;
 use crate::problem::{Code, Problem};
 
 /// The order, and the money that has moved.
@@ -85,7 +85,7 @@ impl Command for RecordMoney {
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let order = lock_order(tx, &self.order_id)?;
-        let ledger = ledger::load(tx.db, &tx.request.tenant_id, &order)?;
+        let ledger = stored_ledger::load(tx.db, &tx.request.tenant_id, &order)?;
 
         if ledger.balance().net_paid() != self.transfer.net_paid {
             let detail = "Another payment or refund was recorded meanwhile. Check that it is not \

@@ -4,8 +4,8 @@
 //! Released reservations stay released.
 
 use connector::erp::MessageType;
+use ledger::{Ledger, LedgerEvent, StateEvent};
 use model::body::{Body, Empty};
-use model::ledger::{Ledger, LedgerEvent, StateEvent};
 use model::order::id::ORDER_ID;
 
 use super::create_order::new_order;

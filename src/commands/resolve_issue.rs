@@ -13,7 +13,7 @@ use crate::idempotency::tx::Tx;
 use crate::issues::{self, Answer, Issue, IssueResolution, StoredIssue, dead_letters, of_erp};
 use crate::orders::rows::order::{OrderRow, save_state};
 use crate::orders::rows::{order_check, refund};
-use crate::orders::{Update, decision, ledger, questions, review};
+use crate::orders::{Update, decision, questions, review, stored_ledger};
 use crate::problem::{Code, Links, Problem};
 
 /// The name of the issue's id, in the path and in the response.
@@ -314,7 +314,7 @@ fn follow_decision(
     closed: &Issue,
 ) -> Result<bool, CommandError> {
     let tenant_id = &tx.request.tenant_id;
-    let ledger = ledger::load(tx.db, tenant_id, order)?;
+    let ledger = stored_ledger::load(tx.db, tenant_id, order)?;
 
     if let Some(event) = decision::chosen_by_closing(closed, &ledger) {
         let update = Update::of_ledger(tx.db, tenant_id, order, ledger, event)?;

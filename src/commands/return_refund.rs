@@ -1,8 +1,8 @@
 //! `refunds.return`: says how the money of a refund went back, or that it has not. That decides
 //! whether the service books its payout, and whether the customer is still owed the money.
 
+use ledger::LedgerEvent;
 use model::body::Body;
-use model::ledger::LedgerEvent;
 use model::refund::ReturnedVia;
 
 use super::create_refund::refund_path;
@@ -11,7 +11,7 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::orders::rows::refund;
-use crate::orders::{Update, ledger};
+use crate::orders::{Update, stored_ledger};
 use crate::problem::{Code, Problem};
 
 /// The path parameter that names the refund.
@@ -78,7 +78,7 @@ impl Command for ReturnRefund {
         let order = lock_order(tx, &stored.ok_or_else(no_such_refund)?.order_id)?;
 
         // The ledger lacks a refund that is withdrawn.
-        let ledger = ledger::load(tx.db, tenant_id, &order)?;
+        let ledger = stored_ledger::load(tx.db, tenant_id, &order)?;
         if ledger.refund(&self.refund_id).is_none() {
             return Err(no_such_refund().into());
         }

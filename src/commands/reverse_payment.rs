@@ -1,8 +1,8 @@
 //! `payments.reverse`: records a chargeback, a bounced direct debit, or that a payment was recorded
 //! by mistake. The customer owes that money again, and goods that have not left wait.
 
+use ledger::LedgerEvent;
 use model::body::{Body, Violations};
-use model::ledger::LedgerEvent;
 use model::money::Currency;
 use model::payment::Reversal;
 
@@ -14,7 +14,7 @@ use crate::idempotency::tx::Tx;
 use crate::orders::rows::order::OrderRow;
 use crate::orders::rows::order::reversals::{self, StoredReversal};
 use crate::orders::rows::payment;
-use crate::orders::{Update, ledger};
+use crate::orders::{Update, stored_ledger};
 use crate::problem::{Code, Problem};
 
 /// The path parameter that names the payment.
@@ -76,8 +76,8 @@ pub(super) fn reverse(
     let tenant_id = &request.tenant_id;
     check_digits(reversal, order)?;
 
-    let ledger = ledger::load(tx.db, tenant_id, order)?;
-    let payment = ledger::payments(tx.db, tenant_id, &order.order_id, &ledger)?
+    let ledger = stored_ledger::load(tx.db, tenant_id, order)?;
+    let payment = stored_ledger::payments(tx.db, tenant_id, &order.order_id, &ledger)?
         .into_iter()
         .find(|payment| payment.id.as_deref() == payment_id)
         .ok_or_else(no_such_payment)?;

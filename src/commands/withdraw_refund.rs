@@ -3,8 +3,8 @@
 //!
 //! A client names the refund by our id, and the inbox by the shop's.
 
+use ledger::LedgerEvent;
 use model::body::{Body, Empty, Text};
-use model::ledger::LedgerEvent;
 use model::order::id::ORDER_ID;
 
 use super::create_refund::refund_path;
@@ -16,7 +16,7 @@ use crate::idempotency::tx::Tx;
 use crate::issues::{Issue, of_erp};
 use crate::orders::rows::order::OrderRow;
 use crate::orders::rows::refund::{self, RefundRow};
-use crate::orders::{Update, ledger, lifecycle};
+use crate::orders::{Update, lifecycle, stored_ledger};
 use crate::problem::{Code, Problem};
 
 /// The refund to withdraw.
@@ -51,7 +51,7 @@ impl Command for WithdrawRefund {
 
         // The row was read before the lock, so only the ledger shows whether the refund still stands.
         let order = lock_order(tx, &row.order_id)?;
-        let ledger = ledger::load(tx.db, tenant_id, &order)?;
+        let ledger = stored_ledger::load(tx.db, tenant_id, &order)?;
         if ledger.refund(&row.refund_id).is_none() {
             let detail = "The refund was withdrawn with another idempotency key.";
             let problem = Problem::about_order(Code::RefundAlreadyWithdrawn, detail, &row.order_id);

@@ -4,9 +4,9 @@
 
 use diesel::prelude::*;
 
-use super::ledger;
 use super::rows::order::{self, OrderRow, debts, names};
 use super::rows::{payment, shipment};
+use super::stored_ledger;
 use crate::access::api_key;
 use crate::db::schema::orders;
 use crate::db::{Db, DbError};
@@ -65,7 +65,7 @@ fn complete_all_orders(db: &mut Db, tenant_id: &TenantId) -> Result<(), DbError>
 
 /// Stores an order's payment status, debt and search terms, except its tracking numbers.
 fn complete_order(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<(), DbError> {
-    let ledger = ledger::load(db, tenant_id, row)?;
+    let ledger = stored_ledger::load(db, tenant_id, row)?;
     debts::backfill(db, tenant_id, &row.order_id, &ledger)?;
 
     let payment_references = payment::of_order(db, tenant_id, &row.order_id)?

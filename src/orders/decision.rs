@@ -3,7 +3,7 @@
 //! This module has no I/O and no clock, so the simulation runs the same code as the service.
 
 use connector::erp::{Capabilities, DesiredState, MessageType};
-use model::ledger::{
+use ledger::{
     CancelledBy, Fulfilment, Ledger, LedgerEvent, LedgerRejection, OrderState, RefundEntry,
     RefundedGoods, StateEvent, Stop,
 };

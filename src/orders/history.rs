@@ -7,7 +7,7 @@
 use std::collections::HashSet;
 
 use diesel::prelude::*;
-use model::ledger::ReversalEntry;
+use ledger::ReversalEntry;
 
 use super::rows::order::{self, OrderRow};
 use super::rows::payment::{Payment, PaymentRow};

@@ -8,14 +8,14 @@ use connector::erp::{Content, MessageType, Notice, RefundNotice};
 use connector::shop::ShopMessage;
 use diesel::dsl::exists;
 use diesel::prelude::*;
+use ledger::Ledger;
 use model::json;
-use model::ledger::Ledger;
 use model::order::diff::{self, OrderChange};
 
 use super::rows::order::OrderRow;
 use super::rows::payment;
 use super::rows::refund::RefundRow;
-use super::{decision, ledger};
+use super::{decision, stored_ledger};
 use crate::connections::connection::outcome::Outcome;
 use crate::connections::connection::{self, Destination, NO_ERP};
 use crate::connections::{connectors, shop};
@@ -442,7 +442,7 @@ pub(crate) fn report_declined_cancellation(
         return Ok(());
     }
 
-    let ledger = ledger::find(db, tenant_id, &order.order_id)?;
+    let ledger = stored_ledger::find(db, tenant_id, &order.order_id)?;
     let Some(issue) = ledger.as_ref().and_then(decision::client_cancel_declined) else {
         return Ok(());
     };

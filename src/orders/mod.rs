@@ -1,7 +1,7 @@
 //! The only writer of an order's state.
 //!
-//! An event of an order takes three steps: [`ledger`] loads the order's ledger, [`decision`] says
-//! what the event leads to, and [`Update`] stores the result.
+//! An event of an order takes three steps: [`stored_ledger`] loads the order's ledger from its
+//! [`rows`], [`decision`] says what the event leads to, and [`Update`] stores the result.
 //!
 //! The feature `books` compares an order with its sale in the ERP, and [`verdicts`] reads the results.
 
@@ -9,13 +9,13 @@ pub mod backfill;
 pub mod decision;
 pub mod erase;
 pub mod history;
-pub mod ledger;
 pub mod lifecycle;
 pub mod money_issues;
 pub mod questions;
 pub mod rejected;
 mod restate;
 pub mod rows;
+pub mod stored_ledger;
 pub(crate) mod transition;
 mod update;
 pub mod verdicts;

@@ -4,12 +4,12 @@
 //! The subject of each question about a refund is our id of that refund.
 
 use connector::erp::Capabilities;
-use model::comparison::{Comparison, DifferenceKind, outgoing_left_to_staff};
-use model::ledger::{Fulfilment, Ledger, LedgerEvent, RefundEntry, Stop};
+use ledger::comparison::{Comparison, DifferenceKind, outgoing_left_to_staff};
+use ledger::sale::payout_name;
+use ledger::{Fulfilment, Ledger, LedgerEvent, RefundEntry, Stop};
 use model::money::{Currency, exact};
 use model::order::diff::{ChangedField, OrderChange};
 use model::refund::ReturnedVia;
-use model::sale::payout_name;
 use rust_decimal::Decimal;
 
 use super::decision::issue_about_amount;
@@ -365,8 +365,8 @@ pub fn format_money(amount: Decimal, ledger: &Ledger) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ledger::{ReversedPayment, StateEvent};
     use model::body::Body;
-    use model::ledger::{ReversedPayment, StateEvent};
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! What the answer to a [question](crate::issues::Answer) does to an order. This module has no I/O
 //! and no clock.
 
-use model::ledger::{Ledger, LedgerEvent, RefundedGoods};
+use ledger::{Ledger, LedgerEvent, RefundedGoods};
 use model::refund::ReturnedVia;
 
 use crate::issues::{Answer, Issue, IssueCode};

@@ -5,10 +5,10 @@
 //! belongs to the command that causes it. Every function needs the order's row to be locked.
 
 use connector::erp::MessageType;
-use model::ledger::{Ledger, LedgerEvent, StateEvent};
+use ledger::{Ledger, LedgerEvent, StateEvent};
 
 use super::rows::order::{self, Change, NewOrder, OrderRow};
-use super::{Update, ledger, lifecycle, restate};
+use super::{Update, lifecycle, restate, stored_ledger};
 use crate::connections::connection::Destination;
 use crate::db::DbError;
 use crate::idempotency::operation;
@@ -45,7 +45,7 @@ pub fn reexport(tx: &mut Tx<'_>, rejected: &OrderRow, ledger: &Ledger) -> Result
 
 /// Exports the order again without any change. Returns `false` if the tenant no longer has an ERP.
 pub fn retry(tx: &mut Tx<'_>, rejected: &OrderRow) -> Result<bool, DbError> {
-    let ledger = ledger::load(tx.db, &tx.request.tenant_id, rejected)?;
+    let ledger = stored_ledger::load(tx.db, &tx.request.tenant_id, rejected)?;
 
     change_state(tx, rejected, StateEvent::Resubmitted)?;
     reexport(tx, rejected, &ledger)

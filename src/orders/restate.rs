@@ -5,11 +5,11 @@
 //! desired state in that message, and would hold the goods for ever. So the state is sent again.
 
 use connector::erp::{Capabilities, MessageType, Notice};
-use model::ledger::{CancelledBy, Ledger, OrderState};
+use ledger::{CancelledBy, Ledger, OrderState};
 
 use super::lifecycle::{self, Sender};
 use super::rows::order::{self, OrderRow};
-use super::{decision, ledger};
+use super::{decision, stored_ledger};
 use crate::connections::connectors;
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
@@ -32,7 +32,7 @@ pub(super) fn after_missed_message(
     let Some(row) = order::find(db, tenant_id, order_id)? else {
         return Err(DbError::Bug(format!("order {order_id} has vanished")));
     };
-    let ledger = ledger::load(db, tenant_id, &row)?;
+    let ledger = stored_ledger::load(db, tenant_id, &row)?;
 
     // An order counts as cancelled by the ERP again once its reopening is abandoned. The messages
     // that were queued behind that reopening still say that the order is active.

@@ -8,7 +8,7 @@
 
 use connector::Failure;
 use connector::erp::MessageType;
-use model::ledger::{LedgerEvent, StateEvent};
+use ledger::{LedgerEvent, StateEvent};
 
 use super::rows::order::{self, CancelledBy, Change, FIRST_VERSION, OrderRow};
 use super::{Update, decision, lifecycle, restate};

@@ -1,12 +1,12 @@
 //! Applies an event to a stored order, in three steps: decide, tell the ERP, and save.
 
 use connector::erp::{Capabilities, MessageType, Notice, RefundNotice};
-use model::ledger::{Ledger, LedgerEvent, LedgerRejection, OrderState, StateEvent};
+use ledger::{Ledger, LedgerEvent, LedgerRejection, OrderState, StateEvent};
 
 use super::decision::{self, OrderDecision};
 use super::rows::order::{self, OrderRow, Status};
 use super::rows::{order_check, refund};
-use super::{ledger, money_issues, restate};
+use super::{money_issues, restate, stored_ledger};
 use crate::connections::connectors;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
@@ -40,7 +40,7 @@ impl<'a> Update<'a> {
         row: &'a OrderRow,
         event: LedgerEvent,
     ) -> Result<Self, CommandError> {
-        let before = ledger::load(db, tenant_id, row)?;
+        let before = stored_ledger::load(db, tenant_id, row)?;
         Update::of_ledger(db, tenant_id, row, before, event)
     }
 
@@ -227,7 +227,7 @@ impl<'a> Update<'a> {
 /// with the ERP due again. Call this when another issue has changed, because issues depend on each
 /// other.
 pub fn review(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<(), DbError> {
-    let ledger = ledger::load(db, tenant_id, row)?;
+    let ledger = stored_ledger::load(db, tenant_id, row)?;
     let erp = connectors::capabilities(db, tenant_id)?;
 
     let now = db.now()?;

@@ -8,8 +8,8 @@ use connector::shop::ShopMessage;
 use diesel::dsl::{count_star, min, sql};
 use diesel::prelude::*;
 use diesel::sql_types::Bool;
+use ledger::{Ledger, OrderState};
 use model::json::{self, Json};
-use model::ledger::{Ledger, OrderState};
 use model::order::Order;
 
 use super::message::{Kind, PENDING, State};

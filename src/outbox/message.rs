@@ -177,7 +177,7 @@ pub struct Leased {
     /// The JSON text to send.
     pub payload: String,
     /// The order's current ledger, for an ERP that follows it.
-    pub ledger: Option<Box<model::ledger::Ledger>>,
+    pub ledger: Option<Box<ledger::Ledger>>,
     /// The W3C trace id of the command that wrote it.
     pub trace_id: String,
     /// The span of the transaction that wrote it. Empty if tracing was off.

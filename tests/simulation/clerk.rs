@@ -4,8 +4,8 @@
 pub mod questions;
 
 use books::differences::{self, Advice};
-use model::comparison::{Difference, DifferenceKind};
-use model::ledger::Stop;
+use ledger::Stop;
+use ledger::comparison::{Difference, DifferenceKind};
 use order_service::issues::{Issue, IssueCode, refund_subject};
 
 use crate::erp::books::{Id, Journal, Memo};

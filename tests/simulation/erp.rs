@@ -7,11 +7,12 @@ pub mod books;
 mod connector;
 mod staff;
 
-use model::sale::{DocumentOrigin, DocumentStatus};
+use ledger::sale::{DocumentOrigin, DocumentStatus};
 use rust_decimal::Decimal;
 
 use crate::generator::{PRODUCTS, Pieces, Product};
 use crate::tax::Tax;
+
 use books::Books;
 
 const PRICE_OF_ADDED_LINE: i64 = 7;

@@ -11,17 +11,17 @@ use connector::shop::{ShopRefund, Snapshot, Stage};
 use inbox::plan::{
     self, EventFacts, EventKind, InboxAction, InboxCommand, InboxFacts, OurOrder, ShopFacts,
 };
-use model::body::Body;
-use model::comparison::{Comparison, RecordedPayment};
-use model::ledger::{
+use ledger::comparison::{Comparison, RecordedPayment};
+use ledger::{
     CancelledBy, Ledger, LedgerEvent, LedgerRejection, OrderState, ReversedPayment, StateEvent,
     StoredLedger,
 };
+use model::body::Body;
 use model::time::Timestamp;
 use order_service::id::OrderId;
 use order_service::issues::{Answer, Issue, IssueCode, IssueList, IssueState, booked_by_closing};
-use order_service::orders::ledger::count_booked_by_hand;
 use order_service::orders::rows::order::booked_by_hand::{ManualBooking, ManualKind};
+use order_service::orders::stored_ledger::count_booked_by_hand;
 use order_service::orders::{decision, money_issues, questions};
 use order_service::problem::Code;
 

@@ -3,7 +3,7 @@
 use std::iter::Sum;
 use std::ops::{Add, AddAssign, Neg, Sub};
 
-use model::tax::TaxByRate;
+use ledger::tax::TaxByRate;
 use rust_decimal::Decimal;
 
 use crate::erp::whole;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use connector::shop::Snapshot;
-use model::ledger::{CancelledBy, LedgerEvent};
+use ledger::{CancelledBy, LedgerEvent};
 
 use crate::clerk::questions;
 use crate::erp::{ErpSale, Movement, whole};

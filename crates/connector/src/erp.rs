@@ -5,10 +5,10 @@
 
 use async_trait::async_trait;
 use clap::{ArgMatches, Command};
+use ledger::Ledger;
+use ledger::sale::Sale;
 use model::json;
-use model::ledger::Ledger;
 use model::order::Order;
-use model::sale::Sale;
 use model::time::Timestamp;
 use url::Url;
 
@@ -473,12 +473,12 @@ impl Outgoing {
         }
     }
 
-    /// The order in the payload, with its taxes [restated](model::tax::restated) for an ERP.
+    /// The order in the payload, with its taxes [restated](ledger::tax::restated) for an ERP.
     ///
     /// # Errors
     /// [`Failure::Conflict`] if there is none.
     pub fn order(&self) -> Result<Order, Failure> {
-        let order = self.content.order.clone().map(model::tax::restated);
+        let order = self.content.order.clone().map(ledger::tax::restated);
         order
             .ok_or_else(|| Failure::Conflict("the stored message has no readable order".to_owned()))
     }

@@ -22,8 +22,8 @@ use crate::{Access, Failure, Settings};
 
 mod message;
 
+pub use ledger::Fulfilment;
 pub use message::{ShopGateway, ShopMessage, ShopOutgoing, Subject};
-pub use model::ledger::Fulfilment;
 
 /// The field by which an operator lets the API key go into URLs, in a shop's settings and in the
 /// options of its notifications. Its value is a boolean.

@@ -83,6 +83,15 @@ pub fn sum(amounts: impl IntoIterator<Item = Option<Decimal>>) -> Option<Decimal
         .try_fold(Decimal::ZERO, |sum, amount| sum.checked_add(amount?))
 }
 
+/// How far rounding can move an order's total from the sum of its lines:
+/// one cent for each line.
+///
+/// Some shops round each line, and others only the total.
+#[must_use]
+pub fn tolerance_of_sum(minor_unit: Decimal, lines: usize) -> Decimal {
+    minor_unit * Decimal::from(lines)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -129,5 +138,14 @@ mod tests {
             None,
             "29 digits cannot be held exactly"
         );
+    }
+
+    #[test]
+    fn a_sum_may_differ_by_one_minor_unit_per_line() {
+        for (code, lines, expected) in [("JPY", 3, "3"), ("EUR", 3, "0.03"), ("KWD", 1_000, "1")] {
+            let currency = Currency::from_code(code).expect("it is a currency");
+            let tolerance = tolerance_of_sum(currency.minor_unit(), lines);
+            assert_eq!(Some(tolerance), exact(expected), "{code}");
+        }
     }
 }

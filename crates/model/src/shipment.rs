@@ -66,7 +66,7 @@ crate::body! {
 }
 
 /// A tracking URL is rendered as a link, so only HTTP and HTTPS are allowed.
-pub(crate) fn is_web_address(text: &str) -> bool {
+pub fn is_web_address(text: &str) -> bool {
     Url::parse(text).is_ok_and(|url| ["https", "http"].contains(&url.scheme()))
 }
 

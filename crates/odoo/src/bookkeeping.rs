@@ -7,9 +7,9 @@
 use connector::erp::Outgoing;
 use connector::erp::bookkeeping::BookkeepingRequest;
 use connector::{Failure, Receipt};
-use model::booking::{Booking, BookingOptions, NextBooking, next_booking};
-use model::ledger::Ledger;
-use model::sale::ErpId;
+use ledger::Ledger;
+use ledger::booking::{Booking, BookingOptions, NextBooking, next_booking};
+use ledger::sale::ErpId;
 
 use crate::failure::{FINAL_ATTEMPT, is_lasting, not_visible};
 use crate::options::Options;

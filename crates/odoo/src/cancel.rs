@@ -6,8 +6,8 @@
 use connector::erp::Outgoing;
 use connector::erp::bookkeeping::InvoiceWhen;
 use connector::{Failure, Receipt};
+use ledger::Stop;
 use model::json::Json;
-use model::ledger::Stop;
 use serde_json::json;
 
 use crate::failure::{outcome_unknown, rejected_unless_transient, rejection_reason};

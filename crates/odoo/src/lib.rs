@@ -16,7 +16,7 @@ use connector::erp::{
 use connector::price_sync::ErpPrices;
 use connector::stock::{Figures, Progress};
 use connector::{Access, Failure, Receipt, Settings};
-use model::sale::Sale;
+use ledger::sale::Sale;
 use model::time::Timestamp;
 use url::Url;
 

@@ -9,8 +9,8 @@
 //! Only [`requests`] talks to Odoo. The other modules say what to ask for, and translate it.
 
 use connector::Failure;
+use ledger::sale::{Sale, SaleStatus};
 use model::json::Json;
-use model::sale::{Sale, SaleStatus};
 
 use crate::failure::gone;
 use crate::options::Options;

@@ -21,9 +21,9 @@ use connector::outcome::FailureKind;
 use connector::stock::{Figures, Progress};
 use connector::{Access, Failure, Receipt, Settings};
 use futures_util::{FutureExt, TryFutureExt};
+use ledger::sale::Sale;
 use model::json::Json;
 use model::order::Order;
-use model::sale::Sale;
 use model::time::Timestamp;
 use url::Url;
 

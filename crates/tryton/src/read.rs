@@ -1,8 +1,8 @@
 //! Reads sales with their lines and shipments.
 
 use connector::Failure;
+use ledger::sale::{ErpId, Sale, SaleLine, SaleShipment, SaleStatus, ShippedPart};
 use model::json::Json;
-use model::sale::{ErpId, Sale, SaleLine, SaleShipment, SaleStatus, ShippedPart};
 
 use super::cancel::is_abandoned;
 use super::value::{self, condition, id, list, quantity, records, text};

@@ -2,9 +2,8 @@
 //! after a gift card or a manual change, a line for the difference is added.
 
 use model::json::Json;
-use model::money::Currency;
+use model::money::{Currency, tolerance_of_sum};
 use model::order::LineKind;
-use model::tolerance;
 use rust_decimal::{Decimal, RoundingStrategy};
 use serde_json::{Value, json};
 
@@ -48,7 +47,7 @@ impl Totals {
     pub(super) fn difference(&self, shop: &Json, lines: &[Line]) -> Option<Line> {
         let taxes = || lines.iter().flat_map(|line| &line.taxes);
         let net: Decimal = lines.iter().map(|line| line.total).sum();
-        let rounding = tolerance::sum_of_lines(self.currency.minor_unit(), lines.len());
+        let rounding = tolerance_of_sum(self.currency.minor_unit(), lines.len());
         let tax = self.tax - taxes().map(|tax| tax.amount).sum::<Decimal>();
         let missing_net = self.gross - self.tax - net;
         if tax.abs() <= rounding && missing_net.abs() <= rounding {

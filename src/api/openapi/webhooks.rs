@@ -2,10 +2,10 @@
 //! the lookup with which it asks an ERP about a sale.
 
 use connector::erp::webhook::SALE_NOT_FOUND;
+use ledger::sale::report::SaleReport;
 use model::body::{Body, Object};
 use model::order::Order;
 use model::payment::Reversal;
-use model::sale::report::SaleReport;
 use serde_json::Value;
 use utoipa::openapi::path::{HttpMethod, Operation, OperationBuilder, Parameter, PathsBuilder};
 use utoipa::openapi::request_body::RequestBodyBuilder;

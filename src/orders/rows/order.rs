@@ -22,7 +22,7 @@ pub mod reversals;
 pub mod sequence;
 mod state;
 
-pub use model::ledger::{CancelledBy, Fulfilment, PaymentStatus};
+pub use ledger::{CancelledBy, Fulfilment, PaymentStatus};
 pub use state::{Status, StoredFulfilment, save_exported, save_state};
 
 /// The first version of every order.
@@ -275,7 +275,7 @@ pub struct OrderRow {
     pub on_hold: bool,
     /// Whether payments covered it until a change raised it.
     pub was_paid_in_full: bool,
-    /// Its [`Returns`](model::ledger::Returns), as JSON.
+    /// Its [`Returns`](ledger::Returns), as JSON.
     pub returned: Option<String>,
     /// The amount without which an operator lets it ship, an exact decimal.
     pub accepted_unpaid: Option<String>,
@@ -317,7 +317,7 @@ impl OrderRow {
     /// Whether the ERP rejected it and no operator has decided yet.
     #[must_use]
     pub fn has_open_rejection(&self) -> bool {
-        self.state() == model::ledger::OrderState::Rejected
+        self.state() == ledger::OrderState::Rejected
     }
 }
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use diesel::dsl::{exists, not};
 use diesel::prelude::*;
+use ledger::comparison::Comparison;
 use model::body::Body;
-use model::comparison::Comparison;
 
 use super::order::{self, OrderRow, names};
 use crate::db::schema::{order_checks, orders};

@@ -1,7 +1,7 @@
 //! The `refunds` table.
 
 use diesel::prelude::*;
-use model::ledger::Split;
+use ledger::Split;
 pub use model::refund::{Refund, RefundedLine};
 
 use super::order;

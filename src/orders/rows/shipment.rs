@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use diesel::prelude::*;
-use model::ledger::{Goods, Ledger};
+use ledger::{Goods, Ledger};
 use model::order::OrderLine;
 pub use model::shipment::*;
 use rust_decimal::Decimal;

@@ -20,7 +20,7 @@ use crate::connections::connectors;
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::OrderId;
-use crate::orders::ledger;
+use crate::orders::stored_ledger;
 use crate::outbox::attempt::{self, AttemptCode};
 use crate::outbox::{Kind, Leased, PENDING, Queue, State, ordering};
 use crate::{load_skip_locked, on_db};
@@ -397,7 +397,7 @@ fn begin_attempts(
     let follows_ledger = follows_ledger(connection);
     let complete = |leased: Leased| {
         let ledger = if follows_ledger {
-            ledger::load_if_changed(db, tenant_id, &leased.order_id)?
+            stored_ledger::load_if_changed(db, tenant_id, &leased.order_id)?
         } else {
             None
         };

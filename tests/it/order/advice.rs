@@ -3,13 +3,11 @@
 
 use books::{bookkeeping, differences};
 use connector::erp::Capabilities;
+use ledger::booking::{Booking, Flaw, MissingSetting, Obstacle};
+use ledger::comparison::Comparison;
+use ledger::sale::Sale;
+use ledger::{DocumentKind, Ledger, LedgerEvent, RefundedGoods, ReversedPayment, StateEvent};
 use model::body::Body;
-use model::booking::{Booking, Flaw, MissingSetting, Obstacle};
-use model::comparison::Comparison;
-use model::ledger::{
-    DocumentKind, Ledger, LedgerEvent, RefundedGoods, ReversedPayment, StateEvent,
-};
-use model::sale::Sale;
 use order_service::issues::{Answer, Issue, IssueCode, IssueList, OrderForm};
 use order_service::orders::{decision, questions};
 use serde_json::{Value, json};

@@ -13,8 +13,8 @@ use books::queries::due_checks;
 use books::reconcile::{Event, Reconciler};
 use connector::erp::{Gateway, MessageType, Outgoing, Verification};
 use connector::{Failure, Receipt};
-use model::ledger::DocumentKind;
-use model::sale::{
+use ledger::DocumentKind;
+use ledger::sale::{
     DocumentOrigin, DocumentStatus, ErpId, MailStatus, MisplacedRevenue, MoneyBooking, MoneyOrigin,
     MoneyStatus, NextInvoice, OpenItem, Sale, SaleBooks, SaleDocument, SaleMoney, UnassignedMoney,
 };
@@ -512,8 +512,8 @@ on_either_database! {
 
         // Two documents that are unsent for different reasons get both pieces of advice.
         let obstacles = [
-            model::booking::Obstacle::NoEmailAddress { number: "INV/1".to_owned() },
-            model::booking::Obstacle::MailFailed { number: "RINV/1".to_owned() },
+            ledger::booking::Obstacle::NoEmailAddress { number: "INV/1".to_owned() },
+            ledger::booking::Obstacle::MailFailed { number: "RINV/1".to_owned() },
         ];
         let (_, ours) = order.load(None);
         let text = books::bookkeeping::issues(&obstacles, &ours.facts.ledger, &sale)[0].text();

@@ -2,8 +2,8 @@
 
 use books::checks::plan::{self, Action, SaleFacts};
 use connector::erp::mapping::Mappings;
-use model::ledger::{Ledger, LedgerEvent, StateEvent};
-use model::sale::{ErpId, Sale, SaleLine, SaleShipment, ShippedPart};
+use ledger::sale::{ErpId, Sale, SaleLine, SaleShipment, ShippedPart};
+use ledger::{Ledger, LedgerEvent, StateEvent};
 use model::time::Timestamp;
 use serde_json::json;
 

@@ -160,7 +160,7 @@ on_either_database! {
     }
 
     async fn goods_are_open_once_they_are_planned(world: World) {
-        use model::sale::Dispatch::{Held, Idle, Open};
+        use ledger::sale::Dispatch::{Held, Idle, Open};
         let odoo = FakeOdoo::start();
         sell(&world, &connect(&world, &odoo), 1).await;
         let step = |id: u32, from: &str, qty: u32| json!({"id": id, "state": "confirmed", "product_uom_qty": qty,

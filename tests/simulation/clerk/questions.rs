@@ -1,6 +1,6 @@
 //! An operator who answers the service's questions with what has really happened.
 
-use model::ledger::LedgerEvent;
+use ledger::LedgerEvent;
 use model::refund::ReturnedVia;
 use order_service::issues::{Answer, Issue, IssueCode};
 

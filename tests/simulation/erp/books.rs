@@ -1,6 +1,6 @@
 //! The documents and the money of one sale, and which of them are matched with each other.
 
-use model::sale::{DocumentOrigin, DocumentStatus};
+use ledger::sale::{DocumentOrigin, DocumentStatus};
 
 use crate::tax::Tax;
 

@@ -1,14 +1,14 @@
 //! Stands in for the connector: it turns messages and booking steps into the ERP's records, and
 //! reads those as a [`Sale`]. What to book is decided by the service's own `next_booking`.
 
-use model::booking::Booking;
-use model::ledger::{DocumentKind, Ledger, RefundEntry};
-use model::order::Order;
-use model::sale::{
+use ledger::booking::Booking;
+use ledger::sale::{
     Dispatch, DocumentDetails, DocumentOrigin, DocumentStatus, ErpId, MoneyBooking, MoneyOrigin,
     MoneyStatus, NextInvoice, OpenItem, Sale, SaleBooks, SaleDocument, SaleLine, SaleMoney,
     SaleShipment, SaleStatus, ShippedPart, UnassignedMoney,
 };
+use ledger::{DocumentKind, Ledger, RefundEntry};
+use model::order::Order;
 use rust_decimal::Decimal;
 
 use super::books::{Document, Id, Journal, Memo, MoneyEntry};

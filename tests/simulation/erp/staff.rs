@@ -1,6 +1,6 @@
 //! What the ERP's staff do to a sale, rightly or not.
 
-use model::sale::{DocumentOrigin, DocumentStatus};
+use ledger::sale::{DocumentOrigin, DocumentStatus};
 
 use super::books::{Document, Id, Journal, Memo};
 use super::{ErpSale, Movement};

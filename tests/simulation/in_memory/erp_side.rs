@@ -6,10 +6,10 @@ use books::differences;
 use connector::erp::MessageType;
 use connector::erp::bookkeeping::{BookkeepingRequest, InvoiceWhen};
 use connector::erp::mapping::Mappings;
-use model::booking::{Booking, BookingOptions, NextBooking, next_booking};
-use model::comparison::{AttributedMoney, Comparison, CustomerOrder, attribute};
-use model::ledger::{Ledger, LedgerEvent, StateEvent};
-use model::sale::Sale;
+use ledger::booking::{Booking, BookingOptions, NextBooking, next_booking};
+use ledger::comparison::{AttributedMoney, Comparison, CustomerOrder, attribute};
+use ledger::sale::Sale;
+use ledger::{Ledger, LedgerEvent, StateEvent};
 use order_service::id::OrderId;
 use rust_decimal::Decimal;
 

@@ -2,9 +2,9 @@
 
 use books::bookkeeping::BookkeepingProgress;
 use books::differences;
-use model::comparison::{ComparisonContext, compare};
-use model::ledger::DocumentKind;
-use model::sale::{
+use ledger::DocumentKind;
+use ledger::comparison::{ComparisonContext, compare};
+use ledger::sale::{
     Dispatch, DocumentDetails, DocumentOrigin, DocumentStatus, ErpId, Sale, SaleBooks,
     SaleDocument, SaleLine,
 };
@@ -12,9 +12,9 @@ use order_service::connections::connection::{Connection, Destination};
 use order_service::connections::connectors;
 use order_service::db::Db;
 use order_service::issues::of_erp;
-use order_service::orders::ledger;
 use order_service::orders::rows::order;
 use order_service::orders::rows::order_check::{self, Check, Verdict};
+use order_service::orders::stored_ledger;
 use rust_decimal::Decimal;
 use serde_json::json;
 
@@ -98,7 +98,7 @@ pub fn check(world: &World, order_id: &str, invoice: &str, total: &str) {
     let row = order::find(db, TENANT, &order_id.into())
         .expect("the database works")
         .expect("the order exists");
-    let ledger = ledger::load(db, TENANT, &row).expect("the database works");
+    let ledger = stored_ledger::load(db, TENANT, &row).expect("the database works");
 
     let total = total.parse().expect("it is an amount");
     let books = SaleBooks {

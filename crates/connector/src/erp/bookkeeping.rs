@@ -2,8 +2,8 @@
 //! matching all of these with its payments, and having its documents sent to the customer.
 
 use clap::{Args, ValueEnum};
+use ledger::Ledger;
 use model::body::{List, Text};
-use model::ledger::Ledger;
 use model::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

@@ -3,11 +3,11 @@
 //! ERPs round differently and store prices with few decimals. A draft that differs only by that
 //! gets a rounding line. Any other difference is reported before the sale is confirmed.
 
+use ledger::tolerance;
 use model::body::Body;
 use model::json::Json;
 use model::money::{Currency, sum};
 use model::order::{Order, Totals};
-use model::tolerance;
 use rust_decimal::Decimal;
 
 use super::price::{PRICE_DIGITS, amount, leaves_taxes_to_the_erp, rounded, tax};

@@ -4,10 +4,10 @@
 //! says that two mugs are to ship. It has a higher `sequence` than the export, which says three, so
 //! a receiver ends with two in whichever order the messages arrive.
 
+use ledger::tax::TaxByRate;
+use ledger::{Ledger, OrderState};
 use model::json::Json;
-use model::ledger::{Ledger, OrderState};
 use model::money::exact;
-use model::tax::TaxByRate;
 use rust_decimal::Decimal;
 
 use super::value::{self, records};
@@ -149,8 +149,8 @@ pub(super) fn decimal_text(value: Decimal) -> Json {
 
 #[cfg(test)]
 mod tests {
+    use ledger::{CancelledBy, LedgerEvent, Returns, StateEvent};
     use model::body::Body;
-    use model::ledger::{CancelledBy, LedgerEvent, Returns, StateEvent};
 
     use super::*;
 

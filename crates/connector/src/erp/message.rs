@@ -4,9 +4,9 @@
 //! receive the JSON as it is stored, so fields may be added but never changed. The outbox adds the
 //! [desired state](super::desired) to every message about goods.
 
+use ledger::RefundEntry;
 use model::body::{Body, Field};
 use model::json::Json;
-use model::ledger::RefundEntry;
 use model::money::exact;
 use model::order::Order;
 use model::payment::{Payment, Reversal};

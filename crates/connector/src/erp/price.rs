@@ -2,10 +2,10 @@
 //! line total matches the shop's as closely as possible. The remainder becomes a rounding line
 //! ([`super::comparison`]).
 
+use ledger::tax::{is_left_to_erp, lacks_taxes_of_lines};
+pub use ledger::tax::{line_amount as amount, line_tax as tax, rounded};
 use model::money::sum;
 use model::order::{Order, OrderLine, Tax};
-use model::tax::{is_left_to_erp, lacks_taxes_of_lines};
-pub use model::tax::{line_amount as amount, line_tax as tax, rounded};
 use rust_decimal::Decimal;
 
 use super::Failure;

@@ -1,11 +1,11 @@
 //! Expresses a refund as an order of what is credited, with prices including tax.
 //!
 //! It has the lines that the refund names. The remainder is spread over what earlier refunds have
-//! left of the order, with one line per tax rate. [`model::tax`] decides the amounts.
+//! left of the order, with one line per tax rate. [`ledger::tax`] decides the amounts.
 
+use ledger::tax::{self, CreditedPart, MAX_TAXES};
 use model::order::{LineKind, Order, OrderLine, Tax, Totals};
 use model::refund::Refund;
-use model::tax::{self, CreditedPart, MAX_TAXES};
 use rust_decimal::Decimal;
 
 use super::price::leaves_taxes_to_the_erp;
@@ -176,11 +176,11 @@ fn note(refund: &Refund) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ledger::tax::restated;
     use model::body::Body;
     use model::json;
     use model::order::Order;
     use model::refund::Refund;
-    use model::tax::restated;
 
     use super::credited_order;
 

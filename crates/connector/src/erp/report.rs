@@ -1,7 +1,7 @@
 //! Asking an ERP about one sale. An ERP that cannot list its changes is checked in this way.
 
+use ledger::sale::Sale;
 use model::body::Violation;
-use model::sale::Sale;
 use model::time::Timestamp;
 
 use super::{MessageType, Outgoing};

@@ -21,7 +21,7 @@ use super::price::tax_rates;
 use crate::outcome::FailureKind;
 pub use crate::source::split_tax as key;
 use crate::source::{EU_SCOPE, EXPORT_SCOPE, parse_tax, rates_in};
-use model::tax::{EXPORT, INTRA_EU, country};
+use ledger::tax::{EXPORT, INTRA_EU, country};
 
 /// Bounds the work, since each rate of an order is compared with all taxes.
 const MAX_TAXES: usize = 5_000;

@@ -1,9 +1,9 @@
 //! Messages to a shop, their stored JSON, and the gateway that delivers them.
 
 use async_trait::async_trait;
+use ledger::Fulfilment;
 use model::body::Body;
 use model::json::Json;
-use model::ledger::Fulfilment;
 use model::shipment::Shipment;
 use model::time::Timestamp;
 

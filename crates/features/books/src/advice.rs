@@ -7,8 +7,8 @@
 //! Money and goods never move on a guess. The same credit note may stand for a refund that the
 //! customer is waiting for, so the advice asks, and names one next step for each answer.
 
-use model::comparison::{Comparison, Difference, DifferenceKind};
-use model::ledger::{Books, Document, DocumentKind, Fulfilment, Ledger, Stop};
+use ledger::comparison::{Comparison, Difference, DifferenceKind};
+use ledger::{Books, Document, DocumentKind, Fulfilment, Ledger, Stop};
 use order_service::issues::{Choice, OrderForm};
 use order_service::orders::money_issues::format_money;
 use rust_decimal::Decimal;

@@ -9,12 +9,12 @@
 use connector::erp::bookkeeping::{Bookkeeping, BookkeepingRequest};
 use connector::erp::{Content, MessageType, Notice};
 use diesel::prelude::*;
-use model::booking::{Booking, BookingOptions, NextBooking, Obstacle, next_booking};
-use model::comparison::Comparison;
+use ledger::booking::{Booking, BookingOptions, NextBooking, Obstacle, next_booking};
+use ledger::comparison::Comparison;
+use ledger::sale::{DocumentOrigin, ErpId, MoneyOrigin, Sale, payout_name};
+use ledger::{DocumentKind, Ledger};
 use model::json;
-use model::ledger::{DocumentKind, Ledger};
 use model::refund::ReturnedVia;
-use model::sale::{DocumentOrigin, ErpId, MoneyOrigin, Sale, payout_name};
 use order_service::db::schema::outbox;
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::id::TenantId;

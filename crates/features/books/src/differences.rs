@@ -4,9 +4,8 @@
 //! The *gap* of a difference is the ERP's figure less the shop's. If the net sale is 100 in the
 //! shop and 90 in the ERP, the gap is -10.
 
-use model::comparison::{Comparison, Difference, DifferenceKind};
-use model::ledger::Ledger;
-use model::tolerance;
+use ledger::comparison::{Comparison, Difference, DifferenceKind};
+use ledger::{Ledger, tolerance};
 use order_service::orders::money_issues::format_money;
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};

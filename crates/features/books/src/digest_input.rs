@@ -5,13 +5,13 @@
 //! texts are spelled out here, and stay the same when a type or a field is renamed.
 
 use chrono::NaiveDate;
-use model::body::Body;
-use model::booking::Booking;
-use model::comparison::{Comparison, DifferenceKind};
-use model::sale::{
+use ledger::booking::Booking;
+use ledger::comparison::{Comparison, DifferenceKind};
+use ledger::sale::{
     Addressee, DocumentDetails, ErpId, MisplacedRevenue, MoneyBooking, MoneyOrigin, MoneyStatus,
     OpenItem, Sale, UntaxedRevenue,
 };
+use model::body::Body;
 use rust_decimal::Decimal;
 
 /// A missing step of the bookkeeping.
@@ -274,9 +274,9 @@ impl<T: Input> Input for Vec<T> {
 /// Databases hold the digests of these very texts. Never change an expected value.
 #[cfg(test)]
 mod tests {
-    use model::booking::Payout;
-    use model::ledger::DocumentKind;
-    use model::sale::{DocumentOrigin, DocumentStatus, SaleBooks, SaleDocument, SaleMoney};
+    use ledger::DocumentKind;
+    use ledger::booking::Payout;
+    use ledger::sale::{DocumentOrigin, DocumentStatus, SaleBooks, SaleDocument, SaleMoney};
 
     use super::*;
 

@@ -15,9 +15,9 @@ use connector::{Failure, Receipt};
 use futures_util::future::join_all;
 use order_service::db::{self, DbError, Pool};
 use order_service::id::{OrderId, TenantId};
-use order_service::orders::ledger;
 use order_service::orders::rows::order::Status;
 use order_service::orders::rows::order_check;
+use order_service::orders::stored_ledger;
 
 mod books;
 mod compare;
@@ -355,7 +355,7 @@ impl Reconciler {
         let reference = order.reference.clone();
         let read = self
             .with_db(move |db, tenant, _| {
-                let ledger = ledger::load_if_changed(db, tenant, &order_id)?.map(Box::new);
+                let ledger = stored_ledger::load_if_changed(db, tenant, &order_id)?.map(Box::new);
                 Ok((
                     local::latest_export(db, tenant, &order_id)?,
                     ledger,

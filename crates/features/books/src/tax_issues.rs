@@ -1,10 +1,10 @@
 //! The texts about tax that differs, and about drafts that have failed the check before posting.
 //! This module has no I/O and no clock.
 
-use model::booking::{Flaw, MissingSetting};
-use model::comparison::{Comparison, Difference, DifferenceKind};
-use model::ledger::{DocumentKind, Ledger};
-use model::tax::TaxByRate;
+use ledger::booking::{Flaw, MissingSetting};
+use ledger::comparison::{Comparison, Difference, DifferenceKind};
+use ledger::tax::TaxByRate;
+use ledger::{DocumentKind, Ledger};
 use order_service::issues::{Choice, Issue, IssueCode};
 use order_service::orders::money_issues::format_money;
 use rust_decimal::Decimal;
@@ -219,12 +219,12 @@ fn issue_of_setting(setting: &MissingSetting) -> Issue {
 
 #[cfg(test)]
 mod tests {
-    use model::body::Body;
-    use model::comparison::{ComparisonContext, compare};
-    use model::ledger::{LedgerEvent, StateEvent};
-    use model::sale::{
+    use ledger::comparison::{ComparisonContext, compare};
+    use ledger::sale::{
         DocumentDetails, DocumentOrigin, DocumentStatus, ErpId, Sale, SaleBooks, SaleDocument,
     };
+    use ledger::{LedgerEvent, StateEvent};
+    use model::body::Body;
 
     use super::*;
     use crate::differences::issues_of;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use askama::filters::HtmlSafe;
-use model::ledger::{Ledger, OrderState, PaymentStatus, Stop};
+use ledger::{Ledger, OrderState, PaymentStatus, Stop};
 use order_service::connections::connection::outcome::Outcome;
 use order_service::issues::health::HealthState;
 use order_service::orders::rows::order::{Fulfilment, Status};
@@ -189,7 +189,7 @@ pub fn of_connection(state: HealthState) -> Badge {
 
 #[cfg(test)]
 mod tests {
-    use model::ledger::{Ledger, StoredLedger};
+    use ledger::{Ledger, StoredLedger};
     use serde_json::{Value, json};
 
     use model::body::Body;

@@ -1,8 +1,8 @@
 //! The part of an order's page that shows the shop and the ERP side by side.
 
 use askama::Template;
-use model::comparison::{ComparedLine, Comparison, DifferenceKind, Figure};
-use model::ledger::{Balance, DocumentKind, Ledger};
+use ledger::comparison::{ComparedLine, Comparison, DifferenceKind, Figure};
+use ledger::{Balance, DocumentKind, Ledger};
 use model::money::Currency;
 use order_service::access::audit_log::Decision;
 use order_service::db::{Db, DbError};
@@ -16,7 +16,7 @@ use rust_decimal::Decimal;
 use super::badge;
 use super::display::DisplayTime;
 
-/// Begins the [name of a payout](model::sale::payout_name).
+/// Begins the [name of a payout](ledger::sale::payout_name).
 const PAYOUT: &str = "refund ";
 
 /// Stands in place of a figure that the ERP does not state.

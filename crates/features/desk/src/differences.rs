@@ -2,7 +2,7 @@
 
 use actix_web::HttpResponse;
 use actix_web::web::Bytes;
-use model::comparison::DifferenceKind;
+use ledger::comparison::DifferenceKind;
 use order_service::db::{self, Cursor, Db, DbError};
 use order_service::id::{OrderId, TenantId};
 use order_service::orders::rows::order;

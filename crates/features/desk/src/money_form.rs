@@ -2,7 +2,7 @@
 
 use connector::erp::options::Named;
 use connector::erp::sale_options::SaleOptions;
-use model::ledger::{Ledger, RefundEntry, ReversedPayment};
+use ledger::{Ledger, RefundEntry, ReversedPayment};
 use model::refund::ReturnedVia;
 use order_service::connections::connection::Connection;
 use order_service::orders::history::{EventData, HistoryEvent};

@@ -2,7 +2,7 @@
 
 use actix_web::HttpResponse;
 use askama::Template;
-use model::ledger::{Ledger, Stop};
+use ledger::{Ledger, Stop};
 use model::money::Currency;
 use model::order::{Address, LineKind, OrderLine};
 use order_service::connections::connection::{self, Connection, Destination};
@@ -12,9 +12,9 @@ use order_service::db::{Db, DbError};
 use order_service::id::{OrderId, TenantId};
 use order_service::issues::{self, IssueCode, StoredIssue, dead_letters};
 use order_service::orders::history::{self, EventData, HistoryEvent};
-use order_service::orders::ledger;
 use order_service::orders::rows::order::{self, Fulfilment, OrderRow, Status};
 use order_service::orders::rows::shipment::Shipment;
+use order_service::orders::stored_ledger;
 use order_service::problem::Problem;
 use rust_decimal::Decimal;
 
@@ -176,7 +176,7 @@ fn read(
     let Some(row) = order::find(db, tenant_id, order_id)? else {
         return Ok(None);
     };
-    let ledger = ledger::load(db, tenant_id, &row)?;
+    let ledger = stored_ledger::load(db, tenant_id, &row)?;
     let Some(entry) = queries::entries(db, tenant_id, &[order_id])?.remove(order_id) else {
         return Ok(None);
     };
@@ -204,7 +204,7 @@ fn read(
     };
     let erp = connection::find(db, tenant_id, Destination::Erp)?;
     let payment_methods = money_form::payment_methods(&ledger, &events, erp.as_ref());
-    let payments = ledger::payments(db, tenant_id, order_id, &ledger)?;
+    let payments = stored_ledger::payments(db, tenant_id, order_id, &ledger)?;
     let attention = queries::needing_attention(db, tenant_id, std::slice::from_ref(&entry))?;
 
     let mut operation_ids: Vec<&str> = events

@@ -15,9 +15,9 @@ use order_service::db::{self, Cursor, Db, DbError, Unprepared};
 use order_service::id::{OrderId, TenantId};
 use order_service::issues::IssueCode;
 use order_service::issues::dead_letters::UNRESOLVED;
-use order_service::orders::ledger;
 use order_service::orders::rows::order::excerpt::excerpt;
 use order_service::orders::rows::order::{self, Fulfilment, OrderRow, Status, StoredFulfilment};
+use order_service::orders::stored_ledger;
 use order_service::outbox::{Kind, State};
 use order_service::{after_cursor, on_db};
 use rust_decimal::Decimal;
@@ -255,7 +255,7 @@ pub fn with_badges(
     let mut rows = Vec::new();
     for entry in orders {
         if let Some(row) = order::find(db, tenant_id, &entry.order_id)? {
-            let ledger = ledger::load_without_goods(db, tenant_id, &row)?;
+            let ledger = stored_ledger::load_without_goods(db, tenant_id, &row)?;
             let badges = Badges::of(&ledger, attention.get(&entry.order_id).copied());
             rows.push((entry, badges));
         }

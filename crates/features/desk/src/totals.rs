@@ -1,10 +1,9 @@
 //! The sums below an order's lines. Up to the total they are the shop's figures, and a row explains
 //! any difference between them. The rest is the order's balance.
 
-use model::ledger::Balance;
-use model::money::{Currency, sum};
+use ledger::Balance;
+use model::money::{Currency, sum, tolerance_of_sum};
 use model::order::Order;
-use model::tolerance;
 use rust_decimal::Decimal;
 
 /// One sum.
@@ -132,12 +131,12 @@ fn is_rounding(order: &Order, difference: Decimal) -> bool {
         .unwrap_or_default();
     let minor_unit =
         Currency::from_code(&order.currency).map_or(Decimal::ZERO, Currency::minor_unit);
-    (difference - declared).abs() <= tolerance::sum_of_lines(minor_unit, order.items.len())
+    (difference - declared).abs() <= tolerance_of_sum(minor_unit, order.items.len())
 }
 
 #[cfg(test)]
 mod tests {
-    use model::ledger::Balance;
+    use ledger::Balance;
     use model::order::Order;
     use serde_json::{Value, json};
 

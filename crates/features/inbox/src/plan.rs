@@ -15,7 +15,7 @@ use chrono::NaiveDate;
 use connector::erp::Capabilities;
 use connector::erp::bookkeeping::Bookkeeping;
 use connector::shop::{ShopRefund, Snapshot, Stage};
-use model::ledger::{Ledger, OrderState};
+use ledger::{Ledger, OrderState};
 use order_service::db::Timestamp;
 use order_service::id::OrderId;
 use order_service::issues::{Issue, IssueCode, IssueState};

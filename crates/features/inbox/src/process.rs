@@ -29,9 +29,9 @@ use order_service::id::TenantId;
 use order_service::idempotency::key::IdempotencyKey;
 use order_service::idempotency::response::Outcome;
 use order_service::issues::{self, Issue, IssueCode, IssueState};
-use order_service::orders::ledger;
 use order_service::orders::rows::order::{self, OrderRow};
 use order_service::orders::rows::{refund, shipment};
+use order_service::orders::stored_ledger;
 use order_service::problem::{Code, Problem};
 
 use super::plan::restore::{self, Arrival};
@@ -846,7 +846,7 @@ fn load_our_order(
     identity: Option<String>,
     now: Timestamp,
 ) -> Result<OurOrder, DbError> {
-    let ledger = ledger::load(db, &key.tenant_id, &row)?;
+    let ledger = stored_ledger::load(db, &key.tenant_id, &row)?;
     let refund_rows = refund::of_order(db, &key.tenant_id, &row.order_id)?;
     let shipment_rows = shipment::of_orders(db, &key.tenant_id, &[&row.order_id])?;
 

@@ -10,8 +10,8 @@ use order_service::connections::connectors;
 use order_service::connections::shop::{self, OrderKey, Shop, snapshots};
 use order_service::db::{Db, DbError};
 use order_service::issues::{self, Issue, IssueCode, IssueState};
-use order_service::orders::ledger;
 use order_service::orders::rows::order;
+use order_service::orders::stored_ledger;
 use rust_decimal::Decimal;
 
 use super::unimported::{self, Fetched};
@@ -159,7 +159,7 @@ fn active_order(db: &mut Db, key: &OrderKey) -> Result<Option<Order>, DbError> {
         return Ok(None);
     };
 
-    let ledger = ledger::load(db, &key.tenant_id, &row)?;
+    let ledger = stored_ledger::load(db, &key.tenant_id, &row)?;
     if !ledger.state().is_active() {
         return Ok(None);
     }

@@ -9,7 +9,6 @@ use super::Amount;
 use crate::body::{Violations, code, valid};
 use crate::json::Json;
 use crate::money::{Currency, sum};
-use crate::tolerance;
 
 /// Adds the violations of the totals.
 pub(super) fn check(body: &Json, lines: &[Json], violations: &mut Violations) {
@@ -28,7 +27,7 @@ pub(super) fn check(body: &Json, lines: &[Json], violations: &mut Violations) {
     };
     let check = TotalsCheck {
         totals,
-        tolerance: tolerance::sum_of_lines(currency.minor_unit(), lines.len()),
+        tolerance: crate::money::tolerance_of_sum(currency.minor_unit(), lines.len()),
         currency,
         violations,
     };

@@ -4,7 +4,7 @@
 //! one. If the edit changes their price to 8, the correction reverses all three, and Odoo then lists
 //! the line as *To Invoice* again. A new tax is corrected like a new price.
 
-use model::sale::DocumentStatus;
+use ledger::sale::DocumentStatus;
 use rust_decimal::Decimal;
 
 use super::documents::{Documents, is_about_refund};

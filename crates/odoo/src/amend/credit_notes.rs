@@ -5,7 +5,7 @@
 
 use connector::erp::{MessageType, Outgoing};
 use connector::{Failure, Receipt};
-use model::ledger::RefundEntry;
+use ledger::RefundEntry;
 use serde_json::json;
 
 use super::current::{CurrentSale, check_may_credit};

@@ -10,9 +10,9 @@
 //! its credit note is for 3.
 
 use connector::erp::MessageType;
-use model::ledger::{RefundEntry, Stop};
+use ledger::sale::DocumentStatus;
+use ledger::{RefundEntry, Stop};
 use model::refund::RefundedLine;
-use model::sale::DocumentStatus;
 use rust_decimal::Decimal;
 
 use super::correction::Correction;

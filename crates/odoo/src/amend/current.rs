@@ -1,8 +1,8 @@
 //! A sale as Odoo has it now, with its lines, delivery orders and documents.
 
 use connector::Failure;
+use ledger::Stop;
 use model::json::Json;
-use model::ledger::Stop;
 
 use super::delivery_order::{self, DeliveryOrder};
 use super::documents::Documents;

@@ -4,9 +4,9 @@
 //! that staff have corrected in Odoo therefore stays until the shop has a new one.
 
 use connector::Failure;
+use ledger::sale::DocumentStatus;
 use model::order::Order;
 use model::order::diff::{self, ChangedField};
-use model::sale::DocumentStatus;
 use serde_json::{Value, json};
 
 use super::current::CurrentSale;

@@ -3,8 +3,8 @@
 //! A refund of 30 has a draft credit note. An edit then turns 10 of the refund into a repayment, so
 //! the credit is 20. The draft is *outdated*: it no longer counts, and is to be replaced.
 
-use model::ledger::{DocumentKind, RefundEntry};
-use model::sale::{DocumentOrigin, DocumentStatus};
+use ledger::sale::{DocumentOrigin, DocumentStatus};
+use ledger::{DocumentKind, RefundEntry};
 use rust_decimal::Decimal;
 
 use super::goal::Goal;

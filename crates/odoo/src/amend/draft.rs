@@ -4,7 +4,7 @@ use chrono::NaiveDate;
 use connector::erp::text::each_line;
 use connector::erp::{comparison, refund};
 use connector::{Failure, Receipt};
-use model::ledger::RefundEntry;
+use ledger::RefundEntry;
 use model::money::exact;
 use model::order::{Order, OrderLine};
 use model::refund::Refund;

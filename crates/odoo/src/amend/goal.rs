@@ -2,12 +2,11 @@
 
 use connector::Failure;
 use connector::erp::{MessageType, Outgoing};
-use model::ledger::{Ledger, RefundEntry, Split, Stop, StoredLedger};
+use ledger::tax::{country, restated};
+use ledger::{Ledger, RefundEntry, Split, Stop, StoredLedger, tolerance};
 use model::order::diff::{self, ChangedField, OrderChange};
 use model::order::{Order, OrderLine};
 use model::refund::Refund;
-use model::tax::{country, restated};
-use model::tolerance;
 use rust_decimal::Decimal;
 
 /// The ledger that a sale is to follow, and the message that triggers the change.

@@ -11,7 +11,7 @@ use std::collections::HashMap;
 
 use connector::Failure;
 use connector::erp::MessageType;
-use model::ledger::{Goods, RefundEntry};
+use ledger::{Goods, RefundEntry};
 use model::order::{LineKind, OrderLine};
 use model::refund::RefundedLine;
 use rust_decimal::Decimal;

@@ -5,7 +5,7 @@
 
 use connector::Failure;
 use connector::erp::Target;
-use model::ledger::Stop;
+use ledger::Stop;
 use serde_json::json;
 
 use super::current::CurrentSale;

@@ -22,11 +22,11 @@
 
 use connector::erp::options::GatewayOptions;
 use connector::erp::{MessageType, Outgoing};
+use ledger::sale::{DocumentOrigin, DocumentStatus};
+use ledger::{DocumentKind, Ledger, RefundEntry, StoredLedger};
 use model::body::Body;
 use model::json::Json;
-use model::ledger::{DocumentKind, Ledger, RefundEntry, StoredLedger};
 use model::order::Order;
-use model::sale::{DocumentOrigin, DocumentStatus};
 use model::shipment::Shipment;
 use model::time::from_rfc3339;
 use rust_decimal::Decimal;

@@ -5,7 +5,7 @@
 
 use connector::Failure;
 use connector::erp::Outgoing;
-use model::ledger::DocumentKind;
+use ledger::DocumentKind;
 use serde_json::json;
 
 use crate::failure::accepted;

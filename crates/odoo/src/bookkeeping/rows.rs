@@ -2,9 +2,9 @@
 //! cash rounding. No price changes, and no tax above 0 %.
 
 use connector::Failure;
-use model::ledger::{DocumentKind, Ledger};
-use model::sale::{DocumentOrigin, DocumentStatus};
-use model::tax::restated;
+use ledger::sale::{DocumentOrigin, DocumentStatus};
+use ledger::tax::restated;
+use ledger::{DocumentKind, Ledger};
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 

@@ -4,9 +4,9 @@
 use chrono::NaiveDate;
 use connector::Failure;
 use connector::erp::{self, Outgoing, comparison};
-use model::booking::{Booking, Payout};
-use model::ledger::{DocumentKind, Ledger, RefundEntry};
-use model::sale::{ErpId, payout_name};
+use ledger::booking::{Booking, Payout};
+use ledger::sale::{ErpId, payout_name};
+use ledger::{DocumentKind, Ledger, RefundEntry};
 use rust_decimal::Decimal;
 use serde_json::json;
 

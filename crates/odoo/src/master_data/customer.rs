@@ -8,12 +8,11 @@
 //! from what identifies it, so concurrent first orders of one customer create one contact.
 
 use connector::Failure;
-use connector::erp::Outgoing;
 use connector::erp::text::{customer_name, non_blank, returning_customer, vat_number};
-use connector::erp::value;
+use connector::erp::{Outgoing, value};
 use connector::http::nothing_changed;
+use ledger::name::{is_same_name, name_key};
 use model::json::Json;
-use model::name::{is_same_name, name_key};
 use model::order::{Address, Order};
 use serde_json::json;
 use sha2::{Digest, Sha256};

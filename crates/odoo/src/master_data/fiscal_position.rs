@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 use connector::Failure;
 use connector::erp::options::Named;
 use connector::erp::tax::{self, Tax};
+use ledger::tax::country;
 use model::order::Order;
-use model::tax::country;
 use serde_json::{Value, json};
 
 use super::catalogue::Catalogue;

@@ -4,9 +4,9 @@
 //! after the other, and an invoice that is made in between would otherwise count twice.
 
 use connector::erp::value::{id, records};
+use ledger::DocumentKind;
+use ledger::sale::{DocumentOrigin, NextInvoice, SaleBooks, Undelivered};
 use model::json::Json;
-use model::ledger::DocumentKind;
-use model::sale::{DocumentOrigin, NextInvoice, SaleBooks, Undelivered};
 use rust_decimal::Decimal;
 
 use super::documents::OdooDocument;

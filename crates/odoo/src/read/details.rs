@@ -3,9 +3,9 @@
 
 use connector::erp::tax::tax_free_scopes;
 use connector::erp::value::text;
+use ledger::sale::{Addressee, DocumentDetails, MisplacedRevenue, UntaxedRevenue};
 use model::json::Json;
 use model::order::LineKind;
-use model::sale::{Addressee, DocumentDetails, MisplacedRevenue, UntaxedRevenue};
 
 use super::documents::{DocumentRow, OdooDocument};
 use crate::options::Options;

@@ -5,10 +5,10 @@ use std::collections::{BTreeSet, HashMap};
 
 use chrono::NaiveDate;
 use connector::erp::value::{id, records, text};
+use ledger::DocumentKind;
+use ledger::sale::{Addressee, DocumentOrigin, DocumentStatus, MailStatus, SaleDocument};
+use ledger::tax::TaxByRate;
 use model::json::Json;
-use model::ledger::DocumentKind;
-use model::sale::{Addressee, DocumentOrigin, DocumentStatus, MailStatus, SaleDocument};
-use model::tax::TaxByRate;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 

@@ -2,8 +2,8 @@
 
 use connector::erp::value::{id, quantity, records, text};
 use connector::erp::{Target, text};
+use ledger::sale::{Dispatch, SaleLine, SaleShipment, ShippedPart};
 use model::json::Json;
-use model::sale::{Dispatch, SaleLine, SaleShipment, ShippedPart};
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 

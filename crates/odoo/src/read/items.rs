@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 
 use chrono::NaiveDate;
 use connector::erp::value::{id, records, text};
+use ledger::sale::{MoneyOrigin, MoneyStatus};
 use model::json::Json;
-use model::sale::{MoneyOrigin, MoneyStatus};
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 

@@ -4,8 +4,8 @@
 //! into a document's log just before it posts that document, and sends only documents with the note.
 
 use connector::erp::value::{id, records, text};
+use ledger::sale::MailStatus;
 use model::json::Json;
-use model::sale::MailStatus;
 use serde_json::{Value, json};
 
 use crate::record::{is_set, linked_id};

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use chrono::NaiveDate;
-use model::sale::{
+use ledger::sale::{
     ErpId, MoneyBooking, MoneyOrigin, MoneyStatus, OpenItem, SaleMoney, UnassignedMoney,
 };
 use rust_decimal::Decimal;

@@ -1,8 +1,8 @@
 //! The tax of a document, for each rate. No I/O.
 
 use connector::erp::price::rounded;
+use ledger::tax::TaxByRate;
 use model::json::Json;
-use model::tax::TaxByRate;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 

@@ -5,11 +5,11 @@
 
 use connector::erp::options::GatewayOptions;
 use connector::erp::sale_options::SaleOptions;
-use model::json::{self, Json};
-use model::sale::{
+use ledger::sale::{
     Addressee, DocumentDetails, DocumentOrigin, MoneyOrigin, MoneyStatus, Sale, SaleBooks,
     SaleMoney, Undelivered,
 };
+use model::json::{self, Json};
 use serde_json::{Value, json};
 
 use super::Page;

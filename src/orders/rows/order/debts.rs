@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use diesel::dsl::sql;
 use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Bool};
-use model::ledger::{Ledger, PaymentStatus};
+use ledger::{Ledger, PaymentStatus};
 use model::money::Currency;
 use rust_decimal::Decimal;
 

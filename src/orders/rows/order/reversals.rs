@@ -1,8 +1,8 @@
 //! The column `orders.reversals`: the chargebacks and other reversals of an order's payments.
 
 use diesel::prelude::*;
+use ledger::ReversalEntry;
 use model::body::Body;
-use model::ledger::ReversalEntry;
 use model::payment::Reversal;
 use serde::{Deserialize, Serialize};
 

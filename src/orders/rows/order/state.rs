@@ -3,8 +3,8 @@
 use diesel::dsl::case_when;
 use diesel::prelude::*;
 use diesel::sql_types::{Nullable, Text};
+use ledger::{CancelledBy, Fulfilment, Ledger, OrderState, StateEvent};
 use model::body::Body;
-use model::ledger::{CancelledBy, Fulfilment, Ledger, OrderState, StateEvent};
 
 use super::{OrderRow, debts, names};
 use crate::db::schema::orders;

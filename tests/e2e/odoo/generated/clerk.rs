@@ -2,12 +2,12 @@
 //! see is followed by closing the issue; the others must end by themselves.
 
 use books::differences::{self, Advice};
-use model::comparison::{Comparison, Difference, DifferenceKind};
-use model::ledger::{Ledger, Stop};
+use ledger::comparison::{Comparison, Difference, DifferenceKind};
+use ledger::{Ledger, Stop};
 use order_service::db::Db;
 use order_service::id::OrderId;
-use order_service::orders::ledger;
 use order_service::orders::rows::{order, order_check};
+use order_service::orders::stored_ledger;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 use support::relay::relay_config;
@@ -78,7 +78,7 @@ fn order_page(play: &Play<'_>) -> (Ledger, Option<Comparison>) {
         .expect("it is imported");
     let check = order_check::of_order(db, TENANT, &order_id).expect("it is read");
     (
-        ledger::load(db, TENANT, &row).expect("it is read"),
+        stored_ledger::load(db, TENANT, &row).expect("it is read"),
         check.comparison,
     )
 }

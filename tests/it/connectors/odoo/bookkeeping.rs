@@ -3,8 +3,8 @@
 
 use connector::Failure;
 use connector::erp::{Gateway, MessageType, Outgoing};
+use ledger::{Ledger, OrderState, RefundEntry, StoredLedger};
 use model::body::Body;
-use model::ledger::{Ledger, OrderState, RefundEntry, StoredLedger};
 use serde_json::{Value, json};
 use support::odoo::FakeOdoo;
 use support::scripted::Action;

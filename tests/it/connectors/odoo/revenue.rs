@@ -2,8 +2,8 @@
 //! draft is posted once its setting is made. Which draft passes is tested in the model.
 
 use connector::erp::{Gateway, MessageType};
+use ledger::{Ledger, OrderState, StoredLedger};
 use model::body::Body;
-use model::ledger::{Ledger, OrderState, StoredLedger};
 use serde_json::{Value, json};
 use support::odoo::FakeOdoo;
 

@@ -4,7 +4,7 @@ use connector::erp::Capabilities;
 use order_service::db::Db;
 use order_service::issues::IssueList;
 use order_service::orders::rows::order;
-use order_service::orders::{decision, ledger};
+use order_service::orders::{decision, stored_ledger};
 use serde_json::{Value, json};
 use support::database::{Database, Dialect};
 use support::erp::FakeErp;
@@ -31,7 +31,7 @@ fn erasure_keeps_the_money_that_was_booked_by_hand() {
         assert!(output.status.success(), "{output:?}");
         assert_eq!(database.count("orders WHERE erased_at IS NOT NULL"), 1);
 
-        let ledger = ledger::find(&mut db, &tenant_id, &order_id);
+        let ledger = stored_ledger::find(&mut db, &tenant_id, &order_id);
         let balance = ledger.expect("it is read").expect("it exists").balance();
         let sums = [balance.paid, balance.refunded].map(|sum| format!("{sum:.2}"));
         assert_eq!(sums, ["35.70", "5.00"], "{dialect:?}");
@@ -47,7 +47,7 @@ fn nobody_is_advised_to_pay_what_only_a_wrong_balance_owes() {
         let tenant_id = "acme".into();
         let row = order::by_shop_id(&mut db, &tenant_id, "woocommerce/sk", "26");
         let row = row.expect("it is read").expect("it exists");
-        let ledger = ledger::load(&mut db, &tenant_id, &row).expect("it is read");
+        let ledger = stored_ledger::load(&mut db, &tenant_id, &row).expect("it is read");
 
         let mut issues = IssueList::default();
         decision::review(&mut issues, &ledger, Capabilities::ALL);

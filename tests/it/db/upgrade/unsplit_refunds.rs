@@ -1,7 +1,7 @@
 //! The database whose refunds have no split. `unsplit_refunds/README.md` lists its orders.
 
-use order_service::orders::ledger;
 use order_service::orders::rows::order;
+use order_service::orders::stored_ledger;
 use serde_json::{Value, json};
 use support::erp::FakeErp;
 use support::relay::{ManualRelay, make_due_on};
@@ -82,7 +82,7 @@ fn refunds_are_split_by_the_balance() {
         let mut db = connect(&database);
         let found = expected.map(|(id, _)| {
             let row = order::by_shop_id(&mut db, TENANT, CHANNEL, id).expect("the database works");
-            let ledger = ledger::load(&mut db, TENANT, &row.expect("the fixture has it"))
+            let ledger = stored_ledger::load(&mut db, TENANT, &row.expect("the fixture has it"))
                 .expect("it is readable");
             let balance = ledger.balance();
             let mugs = ledger.goods_of(&ledger.order().items[0]).due();

@@ -2,11 +2,11 @@
 
 use books::checks::plan::{Action, SaleFacts, plan};
 use connector::erp::mapping::Mappings;
+use ledger::comparison::{Figure, RecordedPayment};
+use ledger::sale::report::SaleReport;
+use ledger::{Ledger, LedgerEvent, StateEvent};
 use model::body::Body;
-use model::comparison::{Figure, RecordedPayment};
 use model::json;
-use model::ledger::{Ledger, LedgerEvent, StateEvent};
-use model::sale::report::SaleReport;
 use serde_json::{Value, json};
 
 fn body<T: Body>(value: &Value) -> T {

@@ -1,8 +1,8 @@
 //! Sequences of edits, payments, refunds and cancellations, from the shop's webhooks to the ERP.
 
-use model::ledger::{Ledger, Stop};
-use order_service::orders::ledger;
+use ledger::{Ledger, Stop};
 use order_service::orders::rows::order;
+use order_service::orders::stored_ledger;
 use serde_json::{Value, json};
 use support::erp::{FakeErp, Step};
 use support::relay::{self, ManualRelay, connect_sandbox};
@@ -52,7 +52,7 @@ fn webhook_erp(world: &World) -> FakeErp {
 fn stored_ledger(world: &World) -> Ledger {
     let mut db = connect(world.database());
     let row = order::by_shop_id(&mut db, TENANT, CHANNEL, "1001").expect("the database works");
-    ledger::load(&mut db, TENANT, &row.expect("it is imported")).expect("the database works")
+    stored_ledger::load(&mut db, TENANT, &row.expect("it is imported")).expect("the database works")
 }
 
 #[track_caller]

@@ -3,14 +3,14 @@
 //! Like a webhook receiver, the sandbox follows the [desired state](DesiredState), and keeps each
 //! payment, refund and reversal once. Its staff work only on an order that asks for that.
 
-use model::json;
-use model::ledger::DocumentKind;
-use model::money::exact;
-use model::sale::report::{
+use ledger::DocumentKind;
+use ledger::sale::report::{
     ReportedDocument, ReportedItem, ReportedLine, ReportedMoney, ReportedShipment, ReportedStatus,
     ReportedTax, SaleReport,
 };
-use model::tax::TaxByRate;
+use ledger::tax::TaxByRate;
+use model::json;
+use model::money::exact;
 use rust_decimal::Decimal;
 
 use crate::erp::report::identity_of_money;

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use ledger::sale::report::SaleReport;
 use model::json::{self, Json};
-use model::sale::report::SaleReport;
 use model::time::Timestamp;
 
 use super::{Webhook, classify, erp_reference};

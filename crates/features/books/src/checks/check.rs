@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use connector::erp::Notice;
 use connector::erp::bookkeeping::Bookkeeping;
-use model::booking::{BookingOptions, NextBooking, next_booking};
-use model::comparison::{
+use ledger::Ledger;
+use ledger::booking::{BookingOptions, NextBooking, next_booking};
+use ledger::comparison::{
     AttributedMoney, Comparison, CustomerOrder, RecordedPayment, attribute, compare_without_sale,
 };
-use model::ledger::Ledger;
+use ledger::sale::Sale;
 use model::payment::Payment;
-use model::sale::Sale;
 use order_service::connections::connection::{self, Connection, Destination};
 use order_service::connections::connectors;
 use order_service::connections::shop::OrderKey;
@@ -19,12 +19,12 @@ use order_service::db::{self, Db, DbError, Timestamp};
 use order_service::id::TenantId;
 use order_service::idempotency::Retention;
 use order_service::issues::{self, Issue, IssueCode, IssueList, of_connection, of_erp};
-use order_service::orders::ledger;
 use order_service::orders::lifecycle::{self, ErpBacklog, Sender};
 use order_service::orders::rows::order::{self, OrderRow};
 use order_service::orders::rows::order_check::{self, Check, RECENT, STAFF, Verdict};
 use order_service::orders::rows::payment;
 use order_service::orders::rows::shipment::{self, ShipmentRow};
+use order_service::orders::stored_ledger;
 
 use super::plan::{self, SaleFacts};
 use super::schedule::{self, DAILY, SOON, Watch};
@@ -80,7 +80,7 @@ impl Ours {
         read_at: Timestamp,
     ) -> Result<Ours, DbError> {
         let tenant_id = &erp.tenant_id;
-        let ledger = ledger::load(db, tenant_id, &row)?;
+        let ledger = stored_ledger::load(db, tenant_id, &row)?;
         let payments = recorded_payments(db, tenant_id, &row)?;
         let backlog = lifecycle::backlog(db, tenant_id, &row, read_at)?;
 
@@ -299,7 +299,7 @@ impl Ours {
         comparison: &Comparison,
         retention: Retention,
     ) -> Result<Review, DbError> {
-        let ledger = &ledger::load(db, tenant_id, order)?;
+        let ledger = &stored_ledger::load(db, tenant_id, order)?;
         let capabilities = connectors::capabilities(db, tenant_id)?;
         let has_order_changed = order.version != self.row.version;
 
@@ -583,7 +583,7 @@ fn attributed_money(
         let Some(row) = order::by_reference(db, tenant_id, reference)? else {
             continue;
         };
-        let ledger = ledger::load_without_goods(db, tenant_id, &row)?;
+        let ledger = stored_ledger::load_without_goods(db, tenant_id, &row)?;
         let payments = recorded_payments(db, tenant_id, &row)?;
         others.push(customer_order(&row, &ledger, &payments));
     }

@@ -1,10 +1,10 @@
 //! Carries out the plan for one sale. Most actions become commands, under keys that are derived
 //! from the change, so that a repeated poll has no effect.
 
+use ledger::sale::Sale;
+use ledger::{LedgerEvent, Returns};
 use model::body::Body;
-use model::ledger::{LedgerEvent, Returns};
 use model::order::id::ORDER_ID;
-use model::sale::Sale;
 use order_service::access::api_key::internal;
 use order_service::commands::cancelled_at_erp::CancelledAtErp;
 use order_service::commands::create_shipment::CreateShipment;

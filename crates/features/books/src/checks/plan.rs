@@ -5,12 +5,12 @@
 //! are then compared with the order's.
 
 use connector::erp::mapping::Mappings;
-use model::comparison::{
+use ledger::comparison::{
     AttributedMoney, Comparison, ComparisonContext, RecordedPayment, compare, is_short,
 };
-use model::ledger::{Fulfilment, Ledger, LedgerEvent, Returns, StateEvent};
+use ledger::sale::{MatchedLine, Sale, SaleLine, SaleShipment, Unreported};
+use ledger::{Fulfilment, Ledger, LedgerEvent, Returns, StateEvent};
 use model::order::OrderLine;
-use model::sale::{MatchedLine, Sale, SaleLine, SaleShipment, Unreported};
 use order_service::id::OrderId;
 use order_service::issues::{Issue, IssueCode};
 use order_service::orders::rows::shipment::{self, Shipment, ShippedLine, Tracking};

@@ -5,12 +5,12 @@
 //! only if exactly that amount is missing.
 
 use connector::erp::{Notice, RefundNotice};
-use model::comparison::{Comparison, DifferenceKind, RecordedPayment};
-use model::ledger::{Ledger, RefundEntry};
-use model::payment::Payment;
-use model::sale::{
+use ledger::comparison::{Comparison, DifferenceKind, RecordedPayment};
+use ledger::sale::{
     DocumentOrigin, MoneyBooking, MoneyOrigin, MoneyStatus, Sale, SaleMoney, payout_name,
 };
+use ledger::{Ledger, RefundEntry};
+use model::payment::Payment;
 use order_service::access::audit_log::{self, Entry};
 use order_service::db::{self, Db, DbError, Timestamp};
 use order_service::id::TenantId;

@@ -13,7 +13,7 @@ use order_service::db::schema::{orders, outbox};
 use order_service::db::{Db, DbError};
 use order_service::id::{OrderId, TenantId};
 use order_service::orders::rows::order::{self, Change, Status};
-use order_service::orders::{ledger, lifecycle};
+use order_service::orders::{lifecycle, stored_ledger};
 use order_service::outbox::{Cause, Kind, State};
 use order_service::{on_db, outbox as messages};
 
@@ -108,7 +108,7 @@ pub fn reexport(
             has_erp: true,
         };
         lifecycle::begin_operation(db, cause, order_id, request.who)?;
-        let ledger = ledger::load(db, tenant_id, &order)?;
+        let ledger = stored_ledger::load(db, tenant_id, &order)?;
         messages::repeat(db, cause, &message_id, &order, &ledger)?;
         let change = Change {
             operation_id: Some(&operation_id),

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use connector::shop::{Snapshot, Stage};
+use ledger::Balance;
 use model::body::Body;
-use model::ledger::Balance;
 use order_service::db::Timestamp;
 use order_service::issues::{Issue, IssueCode, IssueState};
 use rust_decimal::Decimal;

@@ -2,7 +2,7 @@
 //! deletions, holds and completion.
 
 use connector::shop::Stage;
-use model::ledger::{Balance, CancelledBy, OrderState};
+use ledger::{Balance, CancelledBy, OrderState};
 use order_service::db::Timestamp;
 use order_service::issues::{Issue, IssueCode, IssueState};
 use order_service::orders::rows::order::Fulfilment;

@@ -1,7 +1,7 @@
 //! The payment of an order. A shop's order is paid once, as a whole.
 
 use connector::shop::{ShopPayment, ShopRefund};
-use model::ledger::OrderState;
+use ledger::OrderState;
 use model::money::{Currency, exact};
 use order_service::db;
 use order_service::issues::{Issue, IssueCode, IssueState};

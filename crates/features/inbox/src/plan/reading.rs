@@ -5,7 +5,7 @@
 //! number, that the connector adds to the lines of an address.
 
 use connector::shop::variation_of;
-use model::ledger::Fulfilment;
+use ledger::Fulfilment;
 use model::order::{Address, Order, OrderLine, diff};
 
 use super::{InboxPlanner, OurOrder};

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use connector::shop::{ShopRefund, ShopRefundLine};
+use ledger::{tax, tolerance};
 use model::order::{Order, OrderLine};
-use model::{tax, tolerance};
 use rust_decimal::Decimal;
 
 /// Each rate with the tax that the shop states for it, which can be zero. Empty if the shop's

@@ -4,7 +4,7 @@
 //! from the shop's API. A refund is *recorded* once our ledger has it.
 
 use connector::shop::{ShopRefund, Stage};
-use model::ledger::OrderState;
+use ledger::OrderState;
 use model::order::Order;
 use model::refund::ReturnedVia;
 use order_service::db::{self, Timestamp};

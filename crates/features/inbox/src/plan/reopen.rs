@@ -1,7 +1,7 @@
 //! An order that is cancelled here and active in the shop.
 
 use connector::shop::Stage;
-use model::ledger::OrderState;
+use ledger::OrderState;
 use order_service::issues::{Issue, IssueCode};
 use order_service::orders::rows::order::CancelledBy;
 use serde_json::json;

@@ -3,8 +3,8 @@
 
 use chrono::TimeDelta;
 use connector::shop::{ShopPayment, ShopRefundLine};
+use ledger::{CancelledBy, Fulfilment, Ledger, LedgerEvent, OrderState, StoredLedger};
 use model::body::Body;
-use model::ledger::{CancelledBy, Fulfilment, Ledger, LedgerEvent, OrderState, StoredLedger};
 use model::money::{Currency, exact};
 use model::order::Order;
 use order_service::issues::{IssueCode as C, refund_subject};

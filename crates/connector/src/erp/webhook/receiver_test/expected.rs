@@ -1,8 +1,8 @@
 //! Sets a reported sale beside a test order. No staff have touched that sale, so it must be exactly
 //! what the messages have asked for.
 
-use model::sale::{Dispatch, Sale, Unreported};
-use model::tolerance;
+use ledger::sale::{Dispatch, Sale, Unreported};
+use ledger::tolerance;
 use rust_decimal::Decimal;
 
 use super::test_order::TestOrder;

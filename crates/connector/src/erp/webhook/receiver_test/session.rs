@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use model::sale::Sale;
+use ledger::sale::Sale;
 use model::time::Timestamp;
 
 use super::Exchange;

@@ -1,8 +1,8 @@
 //! An order of the test. Each method lets something happen to the order's ledger, and returns the
 //! message that the service would send for it.
 
+use ledger::{CancelledBy, Ledger, LedgerEvent, RefundEntry, ReversedPayment, StateEvent};
 use model::json::Json;
-use model::ledger::{CancelledBy, Ledger, LedgerEvent, RefundEntry, ReversedPayment, StateEvent};
 use model::payment::{Payment, Reversal};
 use model::refund::{Refund, RefundedLine};
 use model::time::{Timestamp, rfc3339};

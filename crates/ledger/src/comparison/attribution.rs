@@ -1,0 +1,106 @@
+//! Decides to which order a booking belongs that is neither matched nor names a sale.
+//!
+//! An accountant books a chargeback of 44.85 on a customer. That customer has an order that was
+//! paid with 44.85, so the booking belongs to that order, and its net paid differs. The orders of
+//! other customers are not concerned, whatever their amounts.
+
+use model::time::Timestamp;
+use rust_decimal::Decimal;
+
+use super::{AttributedMoney, RecordedPayment};
+use crate::ledger::{Ledger, RefundEntry};
+use crate::sale::UnassignedMoney;
+
+/// One of a customer's orders, as far as it decides who gets a booking.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CustomerOrder {
+    reference: String,
+    /// What an operator calls the order.
+    name: String,
+    created_at: Timestamp,
+    /// The amounts of its payments, refunds and reversals, all above zero.
+    amounts: Vec<Decimal>,
+    /// What the customer has yet to pay for it.
+    unpaid: Decimal,
+}
+
+impl CustomerOrder {
+    /// Describes the order with this `reference`, which an operator knows as `name`.
+    #[must_use]
+    pub fn new(
+        reference: &str,
+        name: &str,
+        created_at: Timestamp,
+        ledger: &Ledger,
+        payments: &[RecordedPayment],
+    ) -> CustomerOrder {
+        let mut amounts: Vec<Decimal> = payments.iter().map(|payment| payment.amount).collect();
+        let paid_by_hand = ledger.paid() + ledger.paid_ahead() - amounts.iter().sum::<Decimal>();
+        amounts.push(paid_by_hand);
+        amounts.extend(ledger.refunds().iter().map(RefundEntry::moved));
+        amounts.extend(ledger.reversals().iter().map(|one| one.reversal.amount));
+        amounts.retain(|amount| *amount > Decimal::ZERO);
+
+        CustomerOrder {
+            reference: reference.to_owned(),
+            name: name.to_owned(),
+            created_at,
+            amounts,
+            unpaid: (-ledger.balance().owed().unwrap_or_default()).max(Decimal::ZERO),
+        }
+    }
+
+    /// Whether a booking is on the order's customer, and has the amount of one of its payments or
+    /// refunds. The direction does not matter, because a chargeback takes a payment's amount out.
+    #[must_use]
+    pub fn fits(&self, booking: &UnassignedMoney) -> bool {
+        booking.is_of_customer && self.amounts.contains(&booking.amount.abs())
+    }
+
+    fn is_newer_than(&self, other: &CustomerOrder) -> bool {
+        (self.created_at, &self.reference) > (other.created_at, &other.reference)
+    }
+}
+
+/// The `unassigned` bookings of a sale that count for its `order`. `others` are the orders that
+/// those bookings list in [`UnassignedMoney::other_orders`].
+///
+/// A booking that fits several orders counts for the newest of them, so that it raises one issue.
+#[must_use]
+pub fn attribute(
+    unassigned: &[UnassignedMoney],
+    order: &CustomerOrder,
+    others: &[CustomerOrder],
+) -> Vec<AttributedMoney> {
+    let mut attributed = Vec::new();
+
+    for booking in unassigned {
+        if !order.fits(booking) {
+            continue;
+        }
+
+        let mut rivals: Vec<&CustomerOrder> = others
+            .iter()
+            .filter(|other| booking.other_orders.contains(&other.reference))
+            .collect();
+
+        // A customer who buys the same goods again transfers the same amount again. That money is
+        // for the order which is still unpaid.
+        if rivals.iter().any(|rival| rival.unpaid == booking.amount) {
+            continue;
+        }
+
+        rivals.retain(|rival| rival.fits(booking));
+        if rivals.iter().any(|rival| rival.is_newer_than(order)) {
+            continue;
+        }
+
+        attributed.push(AttributedMoney {
+            number: booking.number.clone(),
+            amount: booking.amount,
+            also_fits: rivals.iter().map(|rival| rival.name.clone()).collect(),
+        });
+    }
+
+    attributed
+}

@@ -1,0 +1,274 @@
+//! The result of a comparison, in the form in which it is stored. The API publishes most of it.
+
+use model::body::{List, SignedDecimal, Text};
+use model::order::MAX_LINES;
+use model::token_enum;
+use rust_decimal::Decimal;
+
+use crate::ledger::{Books, Document, Ledger};
+
+token_enum! {
+    /// In what an order and its sale differ.
+    pub enum DifferenceKind {
+        /// The ERP has no sale for the order.
+        MissingSale = "missing_sale",
+        /// The order is cancelled, and the sale is not.
+        ActiveSale = "active_sale",
+        /// The sale is cancelled, and the customer has goods.
+        CancelledSale = "cancelled_sale",
+        /// The sale is cancelled and the order is not, because the ERP does not list its shipments.
+        UnprovenCancellation = "unproven_cancellation",
+        /// The order may not ship, and the ERP ships it.
+        NotStopped = "not_stopped",
+        /// The order may ship, and the ERP holds it back.
+        NotReleased = "not_released",
+        /// Goods have come back, and are neither refunded nor sent again.
+        OutstandingReturn = "outstanding_return",
+        /// The customer gets too little of a line.
+        Shortfall = "shortfall",
+        /// The customer gets too much of a line.
+        Excess = "excess",
+        /// Invoices less credit notes are not the net sale.
+        NetSale = "net_sale",
+        /// A booked payment has another amount, or is gone. No comparison finds this kind, but a
+        /// stored one can have it.
+        Payment = "payment",
+        /// Unmatched money is booked on another customer than the invoice. The difference names one
+        /// of those bookings, and both of its figures are the unmatched amount.
+        Payer = "payer",
+        /// The money that the ERP has for the order is not net paid.
+        NetPaid = "net_paid",
+        /// The ERP lacks goods that had shipped. The difference names a line, and has its shipped
+        /// quantities. If those are unknown, it names the line or the shipment, and has no figures.
+        LostShipment = "lost_shipment",
+        /// An invoice that was posted is gone. The difference has its number and its total.
+        LostInvoice = "lost_invoice",
+        /// The documents have another tax than the order. The difference's name is the rate.
+        Tax = "tax",
+        /// A refund states another tax than its lines imply, and the documents do not follow it yet.
+        /// The difference names the refund, and has the stated and the implied tax.
+        RefundTax = "refund_tax",
+    }
+}
+
+token_enum! {
+    /// One of the four figures that a comparison can cover.
+    pub enum Figure {
+        /// The total less credits.
+        NetSale = "net_sale",
+        /// The tax, for each rate.
+        Tax = "tax",
+        /// The payments less the money that has gone back.
+        NetPaid = "net_paid",
+        /// The quantities of each line.
+        Goods = "goods",
+    }
+}
+
+model::body! {
+    /// An order and its sale, side by side.
+    pub struct Comparison {
+        /// The order's net sale. Absent if it has no total.
+        shop_net_sale: Option<SignedDecimal<15, 6>>,
+        /// The ERP's invoices less its credit notes, with the invoices that it is still going to make.
+        erp_net_sale: Option<SignedDecimal<15, 6>>,
+        /// The order's tax less that of its credits. Absent if the order has no tax data, or the
+        /// ERP reports no documents.
+        shop_tax: Option<SignedDecimal<15, 6>>,
+        /// The tax of the ERP's invoices less that of its credit notes. Absent unless it is
+        /// compared, which waits until nothing is left to invoice.
+        erp_tax: Option<SignedDecimal<15, 6>>,
+        /// The same tax for each rate, highest rate first.
+        taxes: List<ComparedTax, 0, MAX_LINES>,
+        /// The order's payments less the money that has gone back to the customer. Absent if the
+        /// ERP's money could not be read.
+        shop_net_paid: Option<SignedDecimal<15, 6>>,
+        /// The money that the ERP has for the order, whoever has booked it. Absent if it could not
+        /// be read.
+        erp_net_paid: Option<SignedDecimal<15, 6>>,
+        /// The ERP's figures. Absent if it has no sale.
+        books: Option<Books>,
+        /// The goods.
+        lines: List<ComparedLine, 0, MAX_LINES>,
+        /// The payments and payouts that the service has booked, or is due to book. Only net paid
+        /// is compared, so one of these may have another amount in the ERP without being a
+        /// difference.
+        payments: List<ComparedPayment, 0, MAX_LINES>,
+        /// The payments, refunds and reversals that are left to staff, and that the ERP does not
+        /// have yet. They are no difference.
+        not_booked_yet: List<NotBookedYet, 0, MAX_LINES>,
+        /// The bookings that name no sale, and are counted in `erpNetPaid`.
+        unassigned: List<AttributedMoney, 0, MAX_LINES>,
+        /// The invoices that were posted, and that the ERP no longer has.
+        lost_invoices: List<Document, 0, MAX_LINES>,
+        /// What the ERP has shipped so far, which it must still show at the next check.
+        shipped_before: List<ShippedBefore, 0, MAX_LINES>,
+        /// Where the two differ.
+        differences: List<Difference, 0, MAX_LINES>,
+    }
+
+    /// The tax of one rate.
+    pub struct ComparedTax {
+        /// The rate in percent.
+        rate: SignedDecimal<15, 6>,
+        /// What the order has.
+        shop: SignedDecimal<15, 6>,
+        /// What the ERP's documents have. Absent unless the tax is compared.
+        erp: Option<SignedDecimal<15, 6>>,
+    }
+
+    /// The goods of one line, in the unit of the order.
+    pub struct ComparedLine {
+        /// The order's line, if it has that line and the line has an id.
+        line_id: Option<Text<1, 64>>,
+        /// The product's name or SKU.
+        name: Text<0, 1000>,
+        /// What the order has.
+        ordered: SignedDecimal<15, 6>,
+        /// What the order's refunds credit.
+        credited: SignedDecimal<15, 6>,
+        /// What the ERP has shipped, including replacements.
+        shipped: SignedDecimal<15, 6>,
+        /// What the ERP has received back.
+        returned: SignedDecimal<15, 6>,
+        /// What the ERP's open deliveries hold. Absent while it has not planned them.
+        open: Option<SignedDecimal<15, 6>>,
+    }
+
+    /// The most that the ERP has ever shown as shipped of one of its lines.
+    pub struct ShippedBefore {
+        /// The ERP's id of the line. For a report, the line's place in `lines`.
+        sale_line: Text<0, 255>,
+        /// The `lineId` that the ERP has stored with the line.
+        line_id: Option<Text<1, 64>>,
+        /// The product's code in the ERP.
+        sku: Option<Text<0, 1000>>,
+        /// The product's name in the ERP.
+        name: Option<Text<0, 1000>>,
+        /// The quantity in the ERP's unit, including replacements and pieces that were not ordered.
+        qty: SignedDecimal<15, 6>,
+        /// Whether the product is a kit. The quantity is then the sum of its components.
+        is_kit: bool = false,
+    }
+
+    /// A payment or a payout that the service has booked in the ERP, or is due to book.
+    pub struct ComparedPayment {
+        /// A payment's reference, or else its id. For a payout, `refund` and the refund's id.
+        name: Text<1, 255>,
+        /// What the customer has paid, or has got back.
+        shop: SignedDecimal<15, 6>,
+        /// What the ERP has posted under that name.
+        erp: SignedDecimal<15, 6>,
+        /// Whether it belongs to the customer who gets the invoice, or has been moved there.
+        same_customer: bool,
+    }
+
+    /// A payment, a refund or a reversal that staff have yet to book in the ERP.
+    pub struct NotBookedYet {
+        /// A payment's reference, or else its id. For a refund, `refund` and its id. For a
+        /// reversal, `reversal` and its reference.
+        name: Text<1, 255>,
+        /// Above zero for a payment, and below zero for a refund or a reversal.
+        amount: SignedDecimal<15, 6>,
+    }
+
+    /// A booking that is neither matched nor names a sale. It counts for the order because it is
+    /// booked on the order's customer, and has the amount of one of its payments or refunds.
+    pub struct AttributedMoney {
+        /// The ERP's number of the booking.
+        number: Text<0, 255>,
+        /// Above zero for money from the customer, and below zero for money to the customer.
+        amount: SignedDecimal<15, 6>,
+        /// The names of the customer's older orders that the booking fits as well.
+        also_fits: List<Text<0, 255>, 0, MAX_LINES>,
+    }
+
+    /// One way in which an order and its sale differ.
+    pub struct Difference {
+        /// In what they differ.
+        kind: DifferenceKind,
+        /// The name of the line, the payment, the shipment, the invoice or the refund, or the rate
+        /// of the tax.
+        name: Option<Text<0, 1000>>,
+        /// The order's quantity or amount. Absent for a difference in status.
+        shop: Option<SignedDecimal<15, 6>>,
+        /// The ERP's quantity or amount.
+        erp: Option<SignedDecimal<15, 6>>,
+    }
+}
+
+impl Comparison {
+    /// A comparison in which nothing is checked yet. It keeps what `last` remembers, for the case
+    /// that the sale lacks the section that would show it again.
+    pub(super) fn remembering(ledger: &Ledger, last: Option<&Comparison>) -> Comparison {
+        Comparison {
+            shop_net_sale: ledger.balance().net_sale(),
+            erp_net_sale: None,
+            shop_tax: None,
+            erp_tax: None,
+            taxes: Vec::new(),
+            shop_net_paid: None,
+            erp_net_paid: None,
+            books: None,
+            lines: Vec::new(),
+            payments: last.map_or_else(Vec::new, |last| last.payments.clone()),
+            not_booked_yet: Vec::new(),
+            unassigned: Vec::new(),
+            lost_invoices: last.map_or_else(Vec::new, |last| last.lost_invoices.clone()),
+            shipped_before: last.map_or_else(Vec::new, |last| last.shipped_before.clone()),
+            differences: Vec::new(),
+        }
+    }
+
+    /// Adds a difference in status, which has no figures.
+    pub(super) fn add_status(&mut self, kind: DifferenceKind) {
+        self.differences.push(Difference {
+            kind,
+            name: None,
+            shop: None,
+            erp: None,
+        });
+    }
+
+    /// Whether both sides had this figure, so that the verdict covers it.
+    #[must_use]
+    pub fn covers(&self, figure: Figure) -> bool {
+        match figure {
+            Figure::NetSale => self.shop_net_sale.is_some() && self.erp_net_sale.is_some(),
+            Figure::Tax => self.erp_tax.is_some(),
+            Figure::NetPaid => self.erp_net_paid.is_some(),
+            Figure::Goods => !self.lines.is_empty(),
+        }
+    }
+
+    /// Whether there is a difference of this kind.
+    #[must_use]
+    pub fn has(&self, kind: DifferenceKind) -> bool {
+        self.differences
+            .iter()
+            .any(|difference| difference.kind == kind)
+    }
+}
+
+impl Difference {
+    /// A difference between two quantities or amounts.
+    pub(super) fn between(
+        kind: DifferenceKind,
+        name: Option<&str>,
+        shop: Decimal,
+        erp: Decimal,
+    ) -> Difference {
+        Difference {
+            kind,
+            name: name.map(str::to_owned),
+            shop: Some(shop.normalize()),
+            erp: Some(erp.normalize()),
+        }
+    }
+
+    /// How much more the ERP has than the order.
+    #[must_use]
+    pub fn gap(&self) -> Decimal {
+        (self.erp.unwrap_or_default() - self.shop.unwrap_or_default()).normalize()
+    }
+}

@@ -1,0 +1,416 @@
+//! What can happen to an order, and how each event changes its ledger.
+
+use model::order::Order;
+use model::payment::{Payment, Reversal};
+use model::refund::{Refund, ReturnedVia};
+use model::shipment::{Shipment, ShippedLine};
+use model::time::Timestamp;
+use rust_decimal::Decimal;
+
+use super::{
+    Fulfilment, Ledger, OrderState, RefundedGoods, Returns, ReversedPayment, Split, StateEvent,
+};
+
+/// Something that happens to an order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LedgerEvent {
+    /// The order's state changes.
+    State(StateEvent),
+    /// The order gets this content before the export.
+    Replaced(Box<Order>),
+    /// The order gets this content after the export.
+    Amended(Box<Order>),
+    /// The customer makes the payment with this id.
+    Paid(String, Payment),
+    /// This payment is taken back, in full or in part.
+    PaymentReversed(ReversedPayment, Reversal),
+    /// An operator allows an underpaid order to ship without the amount that is unpaid now.
+    UnderpaymentAccepted,
+    /// The customer gets the refund with this id.
+    Refunded(String, Refund),
+    /// Somebody says how the money of the refund with this id went back.
+    RefundReturned(String, ReturnedVia),
+    /// The shop has deleted the refund with this id.
+    RefundDeleted(String),
+    /// An operator says which pieces of a partly shipped line a refund is for.
+    RefundAssigned {
+        /// The service's id of the refund.
+        refund_id: String,
+        /// The `lineId` of the line.
+        line_id: String,
+        /// The answer.
+        goods: RefundedGoods,
+    },
+    /// The shop puts the order on hold (`true`), or ends the hold (`false`).
+    Held(bool),
+    /// A shipment leaves the warehouse. The caller has filled in its `items`.
+    Shipped(Shipment),
+    /// Nothing is left to ship, although no shipment was marked as the last one.
+    Fulfilled,
+    /// The ERP reports all returns so far.
+    Returned(Returns),
+}
+
+/// Why a [`LedgerEvent`] cannot happen.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LedgerRejection {
+    /// The order is in this state, which does not allow the event.
+    WrongState(OrderState),
+    /// The event has this currency, and the order's money has another.
+    CurrencyMismatch(String),
+    /// The payment is too high, because only this much is unpaid.
+    Overpayment(Decimal),
+    /// The refund is too high, because only this much can still be refunded.
+    RefundTooHigh(Decimal),
+    /// The reversal is too high, because only this much of its payment is left.
+    ReversalTooHigh(Decimal),
+    /// The order already has a reversal with that reference.
+    DuplicateReversal,
+    /// The order has no refund with that id.
+    UnknownRefund,
+    /// The refund leaves no doubt which pieces of that line it is for.
+    NothingToAssign,
+    /// Goods have left, so the order cannot be replaced.
+    AlreadyShipped,
+}
+
+impl Ledger {
+    /// Returns the ledger after an event, or the reason why the event cannot happen. This ledger
+    /// stays as it is.
+    pub fn apply(&self, event: &LedgerEvent) -> Result<Ledger, LedgerRejection> {
+        let mut next = self.clone();
+        match event {
+            LedgerEvent::State(event) => next.state = self.state.apply(*event)?,
+            LedgerEvent::Replaced(order) => next.replace(order)?,
+            LedgerEvent::Amended(order) => next.amend(order)?,
+            LedgerEvent::Paid(_, payment) => next.add_payment(payment)?,
+            LedgerEvent::PaymentReversed(payment, reversal) => {
+                next.add_reversal(payment, reversal)?;
+            }
+            LedgerEvent::UnderpaymentAccepted => next.accepted_unpaid = self.balance().unpaid(),
+            LedgerEvent::Refunded(id, refund) => next.add_refund(id, refund)?,
+            LedgerEvent::RefundReturned(id, via) => next.set_returned_via(id, *via)?,
+            LedgerEvent::RefundDeleted(id) => next.delete_refund(id)?,
+            LedgerEvent::RefundAssigned {
+                refund_id,
+                line_id,
+                goods,
+            } => next.assign_refund(refund_id, line_id, *goods)?,
+            LedgerEvent::Held(on_hold) => next.on_hold = *on_hold,
+            LedgerEvent::Shipped(shipment) => next.add_shipment(shipment),
+            LedgerEvent::Fulfilled => next.fulfil()?,
+            LedgerEvent::Returned(returns) => next.returns = Some(returns.clone()),
+        }
+
+        let can_change_open_goods = matches!(
+            event,
+            LedgerEvent::Amended(_)
+                | LedgerEvent::Refunded(..)
+                | LedgerEvent::RefundDeleted(_)
+                | LedgerEvent::RefundAssigned { .. }
+        );
+        if can_change_open_goods {
+            next.update_fulfilment(self);
+        }
+        next.update_payment_marks(self);
+
+        Ok(next)
+    }
+
+    /// Gives the order new content before its export. An order that the ERP has rejected becomes
+    /// accepted again.
+    fn replace(&mut self, order: &Order) -> Result<(), LedgerRejection> {
+        self.state = self.state.apply(StateEvent::Resubmitted)?;
+        if self.fulfilment != Fulfilment::Open {
+            return Err(LedgerRejection::AlreadyShipped);
+        }
+
+        // The currency may change only as long as no money is recorded in the old one.
+        let has_money = !self.paid.is_zero() || !self.refunds.is_empty();
+        if has_money {
+            self.check_currency(&order.currency)?;
+        }
+
+        // An order without a payment can still begin to wait for one. `update_payment_marks` ends
+        // this wait at once, unless the new content asks for it.
+        if self.paid.is_zero() {
+            self.awaits_payment = true;
+        }
+
+        self.edit(order);
+        Ok(())
+    }
+
+    /// Gives the order new content after its export, or while that export is under way.
+    fn amend(&mut self, order: &Order) -> Result<(), LedgerRejection> {
+        let can_be_amended = self.state.is_in_erp() || self.state == OrderState::Accepted;
+        if !can_be_amended {
+            return Err(LedgerRejection::WrongState(self.state));
+        }
+        self.check_currency(&order.currency)?;
+
+        self.edit(order);
+        Ok(())
+    }
+
+    /// Sets the order's content, and adjusts the money to it. If the edit removes what a refund has
+    /// already credited, that credit becomes a repayment, so that the sale is lowered only once.
+    fn edit(&mut self, order: &Order) {
+        let previous = std::mem::replace(&mut self.order, order.clone());
+
+        // A payment that was booked by hand may have exceeded the old total. That surplus has
+        // waited for the edit that changes the total, and now counts as paid.
+        if previous.gross() != order.gross() {
+            self.paid += self.paid_ahead;
+            self.paid_ahead = Decimal::ZERO;
+        }
+
+        self.adjust_refunds_to_edit(&previous);
+        self.repay_overpayment_from_credits();
+    }
+
+    /// Adds a payment, unless it is higher than what is known to be unpaid.
+    fn add_payment(&mut self, payment: &Payment) -> Result<(), LedgerRejection> {
+        if !self.state.takes_payments() {
+            return Err(LedgerRejection::WrongState(self.state));
+        }
+        self.check_currency(&payment.currency)?;
+
+        // This comes before the check of the amount, because it raises what is unpaid.
+        self.unwaive_refunds_made_after(payment.paid_at, payment.amount);
+
+        // Edits do not reach an order that is cancelled or being cancelled, so its total may be out
+        // of date. The order costs 30 here, but the shop has raised it to 70, and the customer has
+        // paid that. The first payment therefore counts as the whole price, whatever its amount.
+        let may_total_be_outdated = !self.state.is_active();
+        let may_exceed_total = may_total_be_outdated && self.paid.is_zero();
+        if let Some(unpaid) = self.balance().payable()
+            && payment.amount > unpaid
+            && !may_exceed_total
+        {
+            return Err(LedgerRejection::Overpayment(unpaid));
+        }
+        self.paid += payment.amount;
+
+        if may_total_be_outdated && !self.balance().is_paid() {
+            self.was_paid_in_full = true;
+        }
+
+        // The customer paid the whole 100, and the order was raised to 130 before that payment was
+        // recorded. The result must be the same as if the payment had come first.
+        if payment.in_full == Some(true) && !self.balance().is_paid() {
+            self.was_paid_in_full = true;
+            self.awaits_payment = false;
+        }
+        Ok(())
+    }
+
+    /// Corrects refunds that were recorded before a payment, but made after it.
+    ///
+    /// The customer pays 100 on Monday, and gets 10 back on Tuesday. If the refund is recorded
+    /// first, it counts as waived, because nothing seems to be paid. The payment's date then shows
+    /// that the refund did move money. At most `paid_amount` is corrected in this way.
+    pub(super) fn unwaive_refunds_made_after(
+        &mut self,
+        paid_at: Option<Timestamp>,
+        paid_amount: Decimal,
+    ) {
+        let Some(paid_at) = paid_at else {
+            return;
+        };
+
+        let mut available = paid_amount;
+        for entry in &mut self.refunds {
+            let refunded_at = entry.refund.refunded_at;
+            let was_made_after_payment = refunded_at.is_some_and(|at| at > paid_at);
+            if !was_made_after_payment {
+                continue;
+            }
+
+            let moved_money = entry.split.waived.min(available);
+            entry.split.waived -= moved_money;
+            available -= moved_money;
+        }
+    }
+
+    /// Splits and adds a refund, unless it is higher than what can still be refunded.
+    fn add_refund(&mut self, id: &str, refund: &Refund) -> Result<(), LedgerRejection> {
+        self.check_currency(&refund.currency)?;
+        let refundable = self.refundable();
+        if refund.amount > refundable {
+            return Err(LedgerRejection::RefundTooHigh(refundable));
+        }
+
+        let mut entry = self.split_refund(Some(id.to_owned()), refund.clone());
+        self.assign_credited_pieces(&mut entry.split);
+        self.refunds.push(entry);
+
+        self.repay_overpayment_from_credits();
+        Ok(())
+    }
+
+    /// Records in the split of a new refund which pieces it credits: returned pieces first, and
+    /// then unshipped ones.
+    ///
+    /// A customer orders three mugs, receives two and returns one. A refund of one mug is assigned
+    /// to the returned mug, so the third mug still ships. Without the return, the refund would be
+    /// assigned to the third mug. That is a guess, so the line would be marked as assumed.
+    pub(super) fn assign_credited_pieces(&self, split: &mut Split) {
+        for item in &split.items {
+            let Some(line) = self.order.line(&item.line_id) else {
+                continue;
+            };
+            let goods = self.goods_of(line);
+
+            let returned = item.qty.min(goods.outstanding_return());
+            if !returned.is_zero() {
+                split.returns.push(ShippedLine {
+                    line_id: item.line_id.clone(),
+                    qty: returned,
+                });
+            }
+
+            // Nothing is guessed if the refund covers only returned pieces, or the whole line.
+            let is_partly_shipped = goods.kept() > Decimal::ZERO && goods.open() > Decimal::ZERO;
+            let exceeds_returned_pieces = item.qty > goods.outstanding_return();
+            let leaves_pieces = item.qty < goods.due();
+            if is_partly_shipped && exceeds_returned_pieces && leaves_pieces {
+                split.assumed_unshipped.push(item.line_id.clone());
+                split.is_asked = true;
+            }
+        }
+    }
+
+    /// Records how the money of a refund went back. What the refund credits stays as it is.
+    ///
+    /// A refund of 50 is not returned, and the customer charges 10 back. Staff then return the other
+    /// 40. The refund has moved only those, so its 10 count as waived.
+    fn set_returned_via(&mut self, id: &str, via: ReturnedVia) -> Result<(), LedgerRejection> {
+        let still_to_return = self.balance().still_to_return();
+        let entry = self
+            .refunds
+            .iter_mut()
+            .find(|entry| entry.id.as_deref() == Some(id))
+            .ok_or(LedgerRejection::UnknownRefund)?;
+
+        let taken_by_reversal = entry.unreturned() - still_to_return;
+        let is_returned_now = !matches!(via, ReturnedVia::NotAtAll | ReturnedVia::Unknown);
+        let is_partly_taken = taken_by_reversal > Decimal::ZERO && !still_to_return.is_zero();
+        if is_returned_now && is_partly_taken {
+            entry.split.waived += taken_by_reversal;
+        }
+
+        entry.refund.returned_via = Some(via);
+        Ok(())
+    }
+
+    /// Removes the refund with this id. The other refunds keep their splits.
+    fn delete_refund(&mut self, id: &str) -> Result<(), LedgerRejection> {
+        let index = self
+            .refunds
+            .iter()
+            .position(|entry| entry.id.as_deref() == Some(id))
+            .ok_or(LedgerRejection::UnknownRefund)?;
+
+        self.refunds.remove(index);
+        Ok(())
+    }
+
+    /// Adds a shipment, and marks the order as partly or completely shipped. An order that is
+    /// completely shipped stays so.
+    fn add_shipment(&mut self, shipment: &Shipment) {
+        self.shipments.push(shipment.clone());
+        if self.fulfilment == Fulfilment::Shipped {
+            return;
+        }
+
+        // The quantities decide only if the sender does not say whether more will follow.
+        let is_last = shipment.last.unwrap_or_else(|| self.has_nothing_open());
+        self.fulfilment = if is_last {
+            Fulfilment::Shipped
+        } else {
+            Fulfilment::Partly
+        };
+    }
+
+    /// Marks the order as completely shipped, whatever its quantities say. The order must be in the
+    /// ERP, or on its way there.
+    fn fulfil(&mut self) -> Result<(), LedgerRejection> {
+        let can_be_fulfilled = self.state.is_in_erp() || self.state == OrderState::Accepted;
+        if !can_be_fulfilled {
+            return Err(LedgerRejection::WrongState(self.state));
+        }
+
+        self.fulfilment = Fulfilment::Shipped;
+        Ok(())
+    }
+
+    /// Updates the fulfilment after an amendment or a refund has changed what is left to ship.
+    ///
+    /// All eight mugs have shipped, and an amendment adds a ninth: the order is partly shipped
+    /// again. Seven of eight mugs have shipped, and the eighth is refunded: the order is shipped.
+    fn update_fulfilment(&mut self, before: &Ledger) {
+        if self.has_more_open_goods_than(before) {
+            self.fulfilment = if self.shipments.is_empty() {
+                Fulfilment::Open
+            } else {
+                Fulfilment::Partly
+            };
+            return;
+        }
+
+        // A full refund also leaves nothing open, but it stops the order instead of finishing it.
+        let is_rest_dropped = self.fulfilment == Fulfilment::Partly && self.has_nothing_open();
+        if is_rest_dropped && !self.balance().is_fully_refunded() {
+            self.fulfilment = Fulfilment::Shipped;
+        }
+    }
+
+    /// Whether any product line has more pieces to ship than it had in the ledger `before`. Lines
+    /// without a `lineId` are ignored, because they cannot be found in the other ledger.
+    fn has_more_open_goods_than(&self, before: &Ledger) -> bool {
+        self.goods().any(|(line, goods)| {
+            let Some(line_id) = &line.line_id else {
+                return false;
+            };
+
+            let open_before = match before.order.line(line_id) {
+                Some(old_line) => before.goods_of(old_line).open(),
+                None => Decimal::ZERO,
+            };
+            goods.open() > open_before
+        })
+    }
+
+    /// Updates the marks that depend on whether the order is paid. `before` is the ledger before
+    /// the event.
+    fn update_payment_marks(&mut self, before: &Ledger) {
+        let is_paid = self.balance().is_paid();
+
+        // The event has made a paid order underpaid, for example by raising its total.
+        if before.balance().is_paid() && !is_paid {
+            self.was_paid_in_full = true;
+        }
+
+        if is_paid || !self.order.waits_for_payment() {
+            self.awaits_payment = false;
+        }
+
+        // An operator has accepted one underpayment. That decision does not cover a later one, so
+        // the accepted amount falls with the unpaid amount.
+        if is_paid {
+            self.accepted_unpaid = None;
+        }
+        if let (Some(accepted), Some(unpaid)) = (self.accepted_unpaid, self.balance().unpaid()) {
+            self.accepted_unpaid = Some(accepted.min(unpaid));
+        }
+    }
+
+    /// Rejects any currency other than the order's.
+    fn check_currency(&self, currency: &str) -> Result<(), LedgerRejection> {
+        if self.order.currency != currency {
+            return Err(LedgerRejection::CurrencyMismatch(currency.to_owned()));
+        }
+        Ok(())
+    }
+}
