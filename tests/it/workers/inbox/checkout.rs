@@ -1,5 +1,5 @@
 //! A checkout field that nothing reads is not dropped unseen. Which keys are read, and what the
-//! others look like, is tested in `crates/woocommerce/src/checkout.rs`.
+//! others look like, is tested in `crates/connectors/woocommerce/src/checkout.rs`.
 
 use serde_json::{Value, json};
 

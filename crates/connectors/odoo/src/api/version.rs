@@ -484,8 +484,8 @@ mod tests {
     use super::{Dialect, Version};
 
     const RECORDINGS: [&str; 2] = [
-        include_str!("../../../../tests/payloads/odoo/17.json"),
-        include_str!("../../../../tests/payloads/odoo/18.json"),
+        include_str!("../../../../../tests/payloads/odoo/17.json"),
+        include_str!("../../../../../tests/payloads/odoo/18.json"),
     ];
 
     fn exact(value: &Value) -> Json {
