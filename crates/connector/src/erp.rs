@@ -31,7 +31,7 @@ pub mod refund;
 mod report;
 pub mod sale_options;
 pub mod sandbox;
-mod signature;
+pub mod signature;
 pub mod tax;
 pub mod text;
 pub mod units;

@@ -5,11 +5,9 @@ use std::fs;
 use std::process::Output;
 use std::time::Duration;
 
-use connector::erp::webhook::receiver_test::{
-    Finding, OrderTemplate, RULES, ReceiverTest, Verdict,
-};
 use connector::http::Client;
 use connector::{Access, Secrets, Settings};
+use receiver_test::{Finding, OrderTemplate, RULES, ReceiverTest, Verdict};
 use serde_json::json;
 use support::database::{Database, Dialect};
 use support::ports::UNREACHABLE;

@@ -7,11 +7,12 @@ use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
 /// The shared secret. It has no `Debug`, so that it cannot be logged.
-pub(super) struct SigningKey(Vec<u8>);
+pub struct SigningKey(Vec<u8>);
 
 impl SigningKey {
     /// Parses Base64 of 24 to 64 bytes, with an optional `whsec_` prefix.
-    pub(super) fn read(secret: &str) -> Option<SigningKey> {
+    #[must_use]
+    pub fn read(secret: &str) -> Option<SigningKey> {
         let secret = secret.trim();
         let bytes = STANDARD
             .decode(secret.strip_prefix("whsec_").unwrap_or(secret))

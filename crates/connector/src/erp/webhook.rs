@@ -20,9 +20,8 @@ use crate::http::{Client, Peer, Request, Response, retry_after};
 use crate::outcome::shortened;
 use crate::{Access, Settings};
 
-mod options;
-pub mod receiver_test;
-mod reports;
+pub mod options;
+pub mod reports;
 mod shop;
 
 use options::{Options, UnknownOutcome};
@@ -75,26 +74,31 @@ impl Driver for WebhookDriver {
     }
 }
 
-/// The gateway to one tenant's receiver.
-struct Webhook {
-    client: Client,
-    url: Url,
+/// The gateway to one tenant's receiver. Its single steps are public for `erp test`, which takes
+/// them one by one, and with wrong keys too.
+pub struct Webhook {
+    /// The HTTP client.
+    pub client: Client,
+    /// Where messages are posted.
+    pub url: Url,
     /// The current key and, during a rotation, the previous one.
-    keys: Vec<SigningKey>,
+    pub keys: Vec<SigningKey>,
     /// The name and the value of each `--header`.
     extra_headers: Vec<(String, String)>,
-    options: Options,
+    /// What the receiver guarantees, and what it needs.
+    pub options: Options,
 }
 
 /// What a webhook needs of a message, whether it goes to an ERP or to a shop.
-struct Envelope<'a> {
+pub struct Envelope<'a> {
     message_id: &'a str,
     /// What a lookup asks for.
     reference: &'a str,
     payload: &'a str,
     is_cancellation: bool,
     verification: Verification,
-    now: Timestamp,
+    /// The time of the attempt, which is signed with the message.
+    pub now: Timestamp,
     settled_at: Option<Timestamp>,
 }
 
@@ -108,7 +112,8 @@ fn signing_key(variable: &str, secret: &str) -> Result<SigningKey, Failure> {
 }
 
 impl Webhook {
-    fn open(settings: Settings<'_>, access: &Access, peer: Peer) -> Result<Webhook, Failure> {
+    /// Reads the URL, the keys and the options of a connection, without contacting the receiver.
+    pub fn open(settings: Settings<'_>, access: &Access, peer: Peer) -> Result<Webhook, Failure> {
         let (url, (name, secret)) = access.of(settings)?;
         let mut keys = vec![signing_key(name, secret)?];
         if let Some(previous) = access.secrets.previous(name) {
@@ -143,7 +148,9 @@ impl Webhook {
         signatures.join(" ")
     }
 
-    fn envelope<'a>(&self, message: &'a Outgoing) -> Envelope<'a> {
+    /// The envelope of a message to an ERP.
+    #[must_use]
+    pub fn envelope<'a>(&self, message: &'a Outgoing) -> Envelope<'a> {
         Envelope {
             message_id: &message.message_id,
             reference: &message.reference,
@@ -156,7 +163,7 @@ impl Webhook {
     }
 
     /// `<url>/<reference>`, with the reference escaped as one path segment.
-    fn lookup_url(&self, reference: &str) -> Result<Url, Failure> {
+    pub fn lookup_url(&self, reference: &str) -> Result<Url, Failure> {
         let mut url = self.url.clone();
         let no_path = || Failure::Misconfigured("the connection's URL has no path".to_owned());
         url.path_segments_mut()
@@ -166,7 +173,8 @@ impl Webhook {
         Ok(url)
     }
 
-    async fn post(&self, delivery: &Envelope<'_>) -> Result<Response, Failure> {
+    /// Signs a message and sends it, once.
+    pub async fn post(&self, delivery: &Envelope<'_>) -> Result<Response, Failure> {
         let id = delivery.message_id;
         let timestamp = delivery.now.and_utc().timestamp();
         let request = self
@@ -185,7 +193,7 @@ impl Webhook {
     }
 
     /// The lookup of `reference`, with `id` as `webhook-id`. The signature covers an empty body.
-    fn lookup_request(
+    pub fn lookup_request(
         &self,
         reference: &str,
         id: &str,
@@ -255,7 +263,7 @@ impl Webhook {
     }
 
     /// What the response to a message says about its delivery.
-    async fn interpret(
+    pub async fn interpret(
         &self,
         response: &Response,
         delivery: &Envelope<'_>,

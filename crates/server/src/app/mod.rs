@@ -11,7 +11,6 @@ use actix_web::dev::{Server, ServerHandle};
 use actix_web::middleware::from_fn;
 use actix_web::{HttpResponse, HttpServer, web};
 use connector::Failure;
-use connector::erp::webhook::receiver_test::{OrderTemplate, ReceiverTest};
 use connector::erp::{Gateway, sandbox};
 use futures_util::FutureExt;
 use futures_util::future::try_join;
@@ -26,6 +25,7 @@ use order_service::id::TenantId;
 use order_service::outbox;
 use order_service::outbox::relay::{self, Relay, ToShop};
 use order_service::telemetry::metrics::{Metrics, PoolConnections, Role};
+use receiver_test::{OrderTemplate, ReceiverTest};
 use smtp::Mailers;
 use tokio::sync::oneshot;
 

@@ -41,10 +41,10 @@ const OWN_HEADERS: [&str; 13] = [
 /// What the tenant's receiver guarantees, and what it needs.
 #[derive(Args, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(super) struct Options {
+pub struct Options {
     /// What to do when it is unknown whether a message arrived.
     #[arg(long, value_enum, default_value_t)]
-    pub(super) unknown_outcome: UnknownOutcome,
+    pub unknown_outcome: UnknownOutcome,
 
     /// The further types of message that the receiver accepts, separated by commas, or "all":
     /// order.amended, order.held, order.released, order.reopened, refund.withdrawn,
@@ -56,7 +56,7 @@ pub(super) struct Options {
     /// The receiver describes its sale in the response to GET URL/REFERENCE.
     #[arg(long)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(super) reports_sales: bool,
+    pub reports_sales: bool,
 
     /// A header for every request, and the variable that holds its value, such as
     /// `X-Api-Key=ORDERS_SECRET_GATEWAY`. May be repeated.
@@ -80,7 +80,8 @@ impl GatewayOptions for Options {
 
 impl Options {
     /// Whether the receiver gets messages of this type.
-    pub(super) fn accepts(&self, message_type: MessageType) -> bool {
+    #[must_use]
+    pub fn accepts(&self, message_type: MessageType) -> bool {
         if !message_type.needs_capability() {
             return true;
         }
@@ -133,7 +134,7 @@ impl Options {
 /// What to do when it is unknown whether a message arrived.
 #[derive(Clone, Copy, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum UnknownOutcome {
+pub enum UnknownOutcome {
     /// Look it up with GET URL/REFERENCE: 200 means found; 404 counts only after the settle window.
     #[default]
     Lookup,

@@ -17,10 +17,10 @@ use crate::{Failure, Receipt};
 pub const SALE_NOT_FOUND: &str = "sale_not_found";
 
 /// The `webhook-id` of a check, which belongs to no message.
-pub(super) const CHECK_ID: &str = "msg_check";
+pub const CHECK_ID: &str = "msg_check";
 
 /// The size limit of a report, in bytes.
-pub(super) const MAX_REPORT: usize = 1024 * 1024;
+pub const MAX_REPORT: usize = 1024 * 1024;
 
 /// `Age` counts whole seconds, and each proxy may round it up.
 const AGE_ROUNDING: Duration = Duration::from_secs(2);
@@ -109,12 +109,15 @@ fn age_of(response: &Response) -> Duration {
 }
 
 /// Whether a 404 has the code by which the receiver says that it has no such sale.
-pub(super) fn says_sale_not_found(response: &Response) -> bool {
+#[must_use]
+pub fn says_sale_not_found(response: &Response) -> bool {
     let body = json::parse(response.body.as_bytes());
     body.is_ok_and(|body| body.text("code") == Some(SALE_NOT_FOUND))
 }
 
-pub(super) fn report_in(response: &Response, reference: &str) -> Report {
+/// The report in a receiver's successful response to the lookup of `reference`.
+#[must_use]
+pub fn report_in(response: &Response, reference: &str) -> Report {
     if response.status == 404 {
         return if says_sale_not_found(response) {
             Report::NoSale

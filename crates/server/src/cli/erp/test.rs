@@ -6,12 +6,10 @@ use std::process::ExitCode;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use connector::erp::webhook::receiver_test::{
-    CHANNEL, OrderTemplate, RULES, ReceiverTest, Verdict,
-};
 use order_service::config::Config;
 use order_service::connections::connection::{self, Destination};
 use order_service::id::TenantId;
+use receiver_test::{CHANNEL, OrderTemplate, RULES, ReceiverTest, Verdict};
 use url::Url;
 
 use crate::app;

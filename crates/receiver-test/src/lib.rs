@@ -6,10 +6,9 @@
 
 use std::fmt;
 
+use connector::erp::webhook::KIND;
+use connector::{Access, Failure, Settings};
 use model::time::Timestamp;
-
-use super::KIND;
-use crate::{Access, Failure, Settings};
 
 mod expected;
 mod rules;

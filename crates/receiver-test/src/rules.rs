@@ -1,15 +1,15 @@
 //! The rules that a receiver must keep, and the test of each. Every test uses orders of its own.
 
+use connector::erp::webhook::SALE_NOT_FOUND;
+use connector::erp::webhook::options::UnknownOutcome;
+use connector::erp::webhook::reports::says_sale_not_found;
+use connector::erp::{MessageType, Outgoing};
 use futures_util::future::LocalBoxFuture;
 use hyper::header::CACHE_CONTROL;
 
 use super::expected::Section;
 use super::session::{Interrupt, Session, Signing, failed, not_tested};
 use super::test_order::TestOrder;
-use crate::erp::webhook::SALE_NOT_FOUND;
-use crate::erp::webhook::options::UnknownOutcome;
-use crate::erp::webhook::reports::says_sale_not_found;
-use crate::erp::{MessageType, Outgoing};
 
 /// The id of the first rule, which all others rely on.
 pub(super) const CONTROL: &str = "new-order";

@@ -1,12 +1,12 @@
 //! Sets a reported sale beside a test order. No staff have touched that sale, so it must be exactly
 //! what the messages have asked for.
 
+use connector::erp::DesiredState;
 use ledger::sale::{Dispatch, Sale, Unreported};
 use ledger::tolerance;
 use rust_decimal::Decimal;
 
 use super::test_order::TestOrder;
-use crate::erp::DesiredState;
 
 /// The part of a report in which a rule sees its effect.
 #[derive(Clone, Copy)]

@@ -1,6 +1,8 @@
 //! An order of the test. Each method lets something happen to the order's ledger, and returns the
 //! message that the service would send for it.
 
+use connector::erp::message::{self, Fields};
+use connector::erp::{DesiredState, MessageType, Notice, Outgoing, RefundNotice, desired};
 use ledger::{CancelledBy, Ledger, LedgerEvent, RefundEntry, ReversedPayment, StateEvent};
 use model::json::Json;
 use model::payment::{Payment, Reversal};
@@ -10,8 +12,6 @@ use rust_decimal::Decimal;
 
 use super::session::Interrupt;
 use super::template::OrderTemplate;
-use crate::erp::message::{self, Fields};
-use crate::erp::{DesiredState, MessageType, Notice, Outgoing, RefundNotice, desired};
 
 /// The channel of every test order, and so the beginning of its reference.
 pub const CHANNEL: &str = "erp-test";

@@ -2,6 +2,14 @@
 
 use std::time::{Duration, Instant};
 
+use connector::erp::signature::SigningKey;
+use connector::erp::webhook::Webhook;
+use connector::erp::webhook::options::{Options, UnknownOutcome};
+use connector::erp::webhook::reports::{CHECK_ID, MAX_REPORT, report_in};
+use connector::erp::{Outgoing, Report};
+use connector::http::{Peer, Response};
+use connector::outcome::storable;
+use connector::{Access, Failure, Receipt, Settings};
 use futures_util::future::join_all;
 use ledger::sale::Sale;
 use model::time::Timestamp;
@@ -11,14 +19,6 @@ use super::expected::{Section, difference};
 use super::rules::REPORT;
 use super::template::OrderTemplate;
 use super::test_order::TestOrder;
-use crate::erp::signature::SigningKey;
-use crate::erp::webhook::options::{Options, UnknownOutcome};
-use crate::erp::webhook::reports::{CHECK_ID, MAX_REPORT, report_in};
-use crate::erp::webhook::{Envelope, Webhook};
-use crate::erp::{Outgoing, Report};
-use crate::http::{Peer, Response};
-use crate::outcome::storable;
-use crate::{Access, Failure, Receipt, Settings};
 
 /// How often a message is sent to a receiver that asks for a later retry.
 const MAX_ATTEMPTS: u32 = 10;
@@ -232,10 +232,8 @@ impl Session {
         signing: Signing,
     ) -> (Result<Response, Failure>, Result<Receipt, Failure>) {
         let (webhook, now) = self.signer(signing);
-        let envelope = Envelope {
-            now,
-            ..webhook.envelope(message)
-        };
+        let mut envelope = webhook.envelope(message);
+        envelope.now = now;
 
         let response = webhook.post(&envelope).await;
         let result = match &response {
