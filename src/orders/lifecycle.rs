@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use connector::erp::webhook::ShopWebhook;
 use connector::erp::{Content, MessageType, Notice, RefundNotice};
 use connector::shop::ShopMessage;
 use diesel::dsl::exists;
@@ -11,6 +10,7 @@ use diesel::prelude::*;
 use ledger::Ledger;
 use model::json;
 use model::order::diff::{self, OrderChange};
+use webhook::ShopWebhook;
 
 use super::rows::order::OrderRow;
 use super::rows::payment;

@@ -28,15 +28,12 @@ pub mod options;
 pub mod payment;
 pub mod price;
 pub mod refund;
-mod report;
+pub mod report;
 pub mod sale_options;
-pub mod sandbox;
-pub mod signature;
 pub mod tax;
 pub mod text;
 pub mod units;
 pub mod value;
-pub mod webhook;
 
 pub use changes::{ChangeQuery, Changes};
 pub use desired::DesiredState;

@@ -183,7 +183,9 @@ impl Client {
         }
     }
 
-    pub(crate) fn peer(&self) -> Peer {
+    /// The kind of system that this client talks to, as its error messages name it.
+    #[must_use]
+    pub fn peer(&self) -> Peer {
         self.peer
     }
 

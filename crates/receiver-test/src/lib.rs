@@ -6,9 +6,9 @@
 
 use std::fmt;
 
-use connector::erp::webhook::KIND;
 use connector::{Access, Failure, Settings};
 use model::time::Timestamp;
+use webhook::KIND;
 
 mod expected;
 mod rules;

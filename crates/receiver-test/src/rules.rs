@@ -1,11 +1,11 @@
 //! The rules that a receiver must keep, and the test of each. Every test uses orders of its own.
 
-use connector::erp::webhook::SALE_NOT_FOUND;
-use connector::erp::webhook::options::UnknownOutcome;
-use connector::erp::webhook::reports::says_sale_not_found;
 use connector::erp::{MessageType, Outgoing};
 use futures_util::future::LocalBoxFuture;
 use hyper::header::CACHE_CONTROL;
+use webhook::SALE_NOT_FOUND;
+use webhook::options::UnknownOutcome;
+use webhook::reports::says_sale_not_found;
 
 use super::expected::Section;
 use super::session::{Interrupt, Session, Signing, failed, not_tested};

@@ -2,10 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use connector::erp::signature::SigningKey;
-use connector::erp::webhook::Webhook;
-use connector::erp::webhook::options::{Options, UnknownOutcome};
-use connector::erp::webhook::reports::{CHECK_ID, MAX_REPORT, report_in};
 use connector::erp::{Outgoing, Report};
 use connector::http::{Peer, Response};
 use connector::outcome::storable;
@@ -13,6 +9,10 @@ use connector::{Access, Failure, Receipt, Settings};
 use futures_util::future::join_all;
 use ledger::sale::Sale;
 use model::time::Timestamp;
+use webhook::Webhook;
+use webhook::options::{Options, UnknownOutcome};
+use webhook::reports::{CHECK_ID, MAX_REPORT, report_in};
+use webhook::signature::SigningKey;
 
 use super::Exchange;
 use super::expected::{Section, difference};

@@ -1,7 +1,8 @@
 //! The connectors that this program is built with. No other production code names their crates.
 
-use connector::erp::{Driver, none, sandbox, webhook};
+use connector::erp::{Driver, none};
 use order_service::connections::connectors::Connectors;
+use webhook::sandbox;
 
 /// Makes the connectors known to the service. Calling it again does no harm.
 pub fn register() {

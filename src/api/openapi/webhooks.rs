@@ -1,7 +1,6 @@
 //! The `webhooks` section of the spec: the events that the service sends to an ERP or a shop, and
 //! the lookup with which it asks an ERP about a sale.
 
-use connector::erp::webhook::SALE_NOT_FOUND;
 use ledger::sale::report::SaleReport;
 use model::body::{Body, Object};
 use model::order::Order;
@@ -14,6 +13,7 @@ use utoipa::openapi::security::SecurityRequirement;
 use utoipa::openapi::{
     Content, ContentBuilder, PathItem, Paths, Ref, Required, Response, ResponseBuilder,
 };
+use webhook::SALE_NOT_FOUND;
 
 use crate::api::annotations::headers::request_header;
 use crate::api::annotations::schemas::{

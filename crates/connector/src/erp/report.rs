@@ -36,7 +36,8 @@ pub enum Report {
 
 impl Report {
     /// The report of a sale, or of the violations in the field `sale` of a response.
-    pub(super) fn of(sale: Result<Sale, Vec<Violation>>) -> Report {
+    #[must_use]
+    pub fn of(sale: Result<Sale, Vec<Violation>>) -> Report {
         let violations = match sale {
             Ok(sale) => return Report::Sale(Box::new(sale)),
             Err(violations) => violations,
@@ -57,7 +58,8 @@ impl Report {
 
 /// The reference under which a report lists the payment, the refund or the reversal of a message.
 /// `None` for any other message, and for one whose content was erased.
-pub(super) fn identity_of_money(message: &Outgoing) -> Option<&str> {
+#[must_use]
+pub fn identity_of_money(message: &Outgoing) -> Option<&str> {
     let content = &message.content;
 
     match message.message_type {

@@ -11,7 +11,7 @@ use actix_web::dev::{Server, ServerHandle};
 use actix_web::middleware::from_fn;
 use actix_web::{HttpResponse, HttpServer, web};
 use connector::Failure;
-use connector::erp::{Gateway, sandbox};
+use connector::erp::Gateway;
 use futures_util::FutureExt;
 use futures_util::future::try_join;
 use order_service::access::api_key::{self, KeyError, SCOPES, last_use, session};
@@ -28,6 +28,7 @@ use order_service::telemetry::metrics::{Metrics, PoolConnections, Role};
 use receiver_test::{OrderTemplate, ReceiverTest};
 use smtp::Mailers;
 use tokio::sync::oneshot;
+use webhook::sandbox;
 
 pub(crate) mod background;
 mod database;

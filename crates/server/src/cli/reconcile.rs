@@ -6,12 +6,12 @@ use std::process::ExitCode;
 use books::reconcile::{Event, Finding, Reconciler, Summary};
 use chrono::{DateTime, NaiveDate, NaiveTime};
 use clap::Args;
-use connector::erp::sandbox;
 use indicatif::{ProgressBar, ProgressStyle};
 use order_service::config::Config;
 use order_service::connections::connection::{self, Destination};
 use order_service::db::{Pool, Timestamp};
 use order_service::id::TenantId;
+use webhook::sandbox;
 
 use super::{CliError, hint, open_existing, printable};
 use crate::app;

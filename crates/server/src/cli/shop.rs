@@ -4,7 +4,6 @@ use std::io::{Write, stdout};
 
 use chrono::{NaiveDate, NaiveTime};
 use clap::{Args, Subcommand};
-use connector::erp::webhook::ShopWebhook;
 use connector::shop::{KEY_IN_URL, ShopConnector};
 use inbox::queries::{applied_snapshots, event_queue};
 use inbox::{ShopApis, save_shop};
@@ -18,6 +17,7 @@ use order_service::db::{self, Db};
 use order_service::id::TenantId;
 use order_service::issues::health::ConnectionId;
 use serde_json::{Value, json};
+use webhook::ShopWebhook;
 
 use super::{CliError, audit, connection, describe_remote, hint, open_existing, printable};
 

@@ -2,9 +2,9 @@
 //! of tax. A test checks each sample against its schema.
 
 use connector::erp::MessageType;
-use connector::erp::webhook::SALE_NOT_FOUND;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
+use webhook::SALE_NOT_FOUND;
 
 use crate::api::annotations::examples::{ORDER_ID, TIMESTAMP};
 use crate::outbox::Kind;

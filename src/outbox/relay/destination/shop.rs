@@ -5,10 +5,10 @@ use std::time::Instant;
 
 use connector::deadline::{await_response, work_until};
 use connector::erp::Verification;
-use connector::erp::webhook::{self, ShopWebhook};
 use connector::http::{Peer, nothing_changed, response_timeout};
 use connector::shop::{ShopGateway, ShopMessage, ShopOutgoing, Subject};
 use model::json;
+use webhook::ShopWebhook;
 
 use crate::connections::connection::outcome::{Failure, Receipt};
 use crate::connections::connection::{Connection, NO_ERP};

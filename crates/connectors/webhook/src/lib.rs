@@ -5,24 +5,25 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use clap::{ArgMatches, Args, Command};
+use connector::erp::options::GatewayOptions;
+use connector::erp::{
+    Capabilities, Driver, Gateway, MessageType, Outgoing, Report, ReportRequest, Verification,
+    unsupported,
+};
+use connector::http::{Client, Peer, Request, Response, retry_after};
+use connector::outcome::shortened;
+use connector::{Access, Failure, Receipt, Settings};
 use model::json;
 use model::time::Timestamp;
 use url::Url;
 
-use super::options::GatewayOptions;
-use super::signature::SigningKey;
-use super::{
-    Capabilities, Driver, Failure, Gateway, MessageType, Outgoing, Receipt, Verification,
-    unsupported,
-};
-use super::{Report, ReportRequest};
-use crate::http::{Client, Peer, Request, Response, retry_after};
-use crate::outcome::shortened;
-use crate::{Access, Settings};
+use crate::signature::SigningKey;
 
 pub mod options;
 pub mod reports;
+pub mod sandbox;
 mod shop;
+pub mod signature;
 
 use options::{Options, UnknownOutcome};
 pub use reports::SALE_NOT_FOUND;

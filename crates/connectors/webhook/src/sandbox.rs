@@ -8,14 +8,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use connector::erp::{
+    Capabilities, Driver, Gateway, MessageType, Outgoing, Report, ReportRequest, Verification,
+};
+use connector::{Access, Failure, Receipt, Settings};
 use model::time::Timestamp;
 use sha2::{Digest, Sha256};
-
-use super::{
-    Access, Capabilities, Driver, Failure, Gateway, MessageType, Outgoing, Receipt, Report,
-    ReportRequest, Verification,
-};
-use crate::Settings;
 
 mod sale;
 

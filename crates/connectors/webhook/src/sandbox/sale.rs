@@ -3,6 +3,8 @@
 //! Like a webhook receiver, the sandbox follows the [desired state](DesiredState), and keeps each
 //! payment, refund and reversal once. Its staff work only on an order that asks for that.
 
+use connector::erp::report::identity_of_money;
+use connector::erp::{DesiredState, MessageType, Outgoing};
 use ledger::DocumentKind;
 use ledger::sale::report::{
     ReportedDocument, ReportedItem, ReportedLine, ReportedMoney, ReportedShipment, ReportedStatus,
@@ -12,9 +14,6 @@ use ledger::tax::TaxByRate;
 use model::json;
 use model::money::exact;
 use rust_decimal::Decimal;
-
-use crate::erp::report::identity_of_money;
-use crate::erp::{DesiredState, MessageType, Outgoing};
 
 /// What [`Staff::Overcharge`] adds to the first invoice, in the order's currency.
 const SURCHARGE: Decimal = Decimal::TEN;

@@ -2,15 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+use connector::erp::report::identity_of_money;
+use connector::erp::{MessageType, Outgoing, Report, ReportRequest};
+use connector::http::Response;
+use connector::{Failure, Receipt};
 use ledger::sale::report::SaleReport;
 use model::json::{self, Json};
 use model::time::Timestamp;
 
 use super::{Webhook, classify, erp_reference};
-use crate::erp::report::identity_of_money;
-use crate::erp::{MessageType, Outgoing, Report, ReportRequest};
-use crate::http::Response;
-use crate::{Failure, Receipt};
 
 /// The `code` of a 404 by which a receiver says that it has no sale. Any proxy can respond 404, so
 /// the status alone proves nothing.

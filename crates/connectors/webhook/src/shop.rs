@@ -1,14 +1,14 @@
 //! The same signed webhook, for a shop that has no connector.
 
 use async_trait::async_trait;
+use connector::erp::{Gateway, Verification};
+use connector::http::Peer;
+use connector::shop::{ShopGateway, ShopOutgoing, Subject};
+use connector::{Access, Failure, Receipt, Settings};
 use model::time::Timestamp;
 use serde_json::Value;
 
 use super::{Envelope, UnknownOutcome, Webhook};
-use crate::erp::{Gateway, Verification};
-use crate::http::Peer;
-use crate::shop::{ShopGateway, ShopOutgoing, Subject};
-use crate::{Access, Failure, Receipt, Settings};
 
 /// The gateway to one shop's receiver.
 pub struct ShopWebhook(Webhook);

@@ -3,13 +3,12 @@
 use std::str::FromStr;
 
 use clap::{Args, ValueEnum};
+use connector::SECRET_PREFIX;
+use connector::erp::options::GatewayOptions;
+use connector::erp::{Capabilities, MessageType};
+use connector::{Failure, Secrets};
 use hyper::header::{HeaderName, HeaderValue};
 use serde::{Deserialize, Serialize};
-
-use crate::erp::options::GatewayOptions;
-use crate::erp::{Capabilities, MessageType};
-use crate::secrets::SECRET_PREFIX;
-use crate::{Failure, Secrets};
 
 /// The types of message that a receiver gets only if its connection names them.
 const OPTIONAL_TYPES: [MessageType; 6] = [
