@@ -2,15 +2,15 @@
 
 use order_service::issues::{self, Tally, dead_letters};
 use serde_json::{Value, json};
-
-use crate::workers::relay::plans::assert_by_index;
-use crate::workers::retention::connect;
-use crate::workers::retention::plans::{PLAN_OF, statements_of};
 use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::orders::with;
 use support::relay::{ManualRelay, create, shop_with};
 use support::world::{World, on_both_databases};
+
+use crate::outbox::relay::plans::assert_by_index;
+use crate::server::retention::connect;
+use crate::server::retention::plans::{PLAN_OF, statements_of};
 
 /// The dead letters and rejected orders of the list, without their times and links.
 pub async fn list(shop: &Caller) -> Vec<Value> {

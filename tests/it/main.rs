@@ -1,19 +1,23 @@
-//! The integration tests, run on both SQLite and PostgreSQL. Their modules mirror `src`.
+//! The integration tests, run on both SQLite and PostgreSQL. Their modules are named after
+//! those of `src`, and after the features.
 
 mod api;
-mod app;
+mod books;
 mod commands;
 mod connectors;
 mod db;
 mod desk;
 mod idempotency;
+mod inbox;
 mod issues;
-mod order;
+mod notify;
+mod orders;
 mod outbox;
 mod readme;
+mod server;
 mod smoke;
+mod stock_sync;
 mod tidy;
-mod workers;
 
 /// The service runs in this process, so it gets the allocator that it has in production.
 #[global_allocator]

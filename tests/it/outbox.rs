@@ -12,6 +12,8 @@ use support::relay::{FAST, ManualRelay, SECRET, create, make_due, operation, out
 use support::wait::until;
 use support::world::{World, on_both_databases, on_postgres};
 
+pub mod relay;
+
 const SOON: Duration = Duration::from_mins(3);
 
 async fn pay(shop: &Caller, order_id: &str, key: &str) -> String {

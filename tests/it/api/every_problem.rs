@@ -12,20 +12,21 @@ use std::collections::BTreeSet;
 use actix_web::rt;
 use futures_util::future::join_all;
 use order_service::problem::{Code, Storage};
-
-use crate::commands::every_command::recipes::{Call, RECIPES};
-use crate::commands::every_command::{
-    Names, client, is_replay_of, request, take_steps, with_bad_body,
-};
-use crate::workers::retention::{SPENT, age_where};
-use declared::Operation;
-use ledger::Ledger;
-use recipes::{READS, REJECTIONS};
 use support::database::Dialect;
 use support::http::{Caller, Response, send};
 use support::transaction::{OpenTransaction, until_waiting};
 use support::wait::caches_expire;
 use support::world::{CLIENT, World, on_either_database};
+
+use crate::commands::every_command::recipes::{Call, RECIPES};
+use crate::commands::every_command::{
+    Names, client, is_replay_of, request, take_steps, with_bad_body,
+};
+use crate::server::retention::{SPENT, age_where};
+
+use declared::Operation;
+use ledger::Ledger;
+use recipes::{READS, REJECTIONS};
 use triggers::{Contradiction, KEY, MAX_BODY, OF_THE_REQUEST, Working};
 
 /// A single connection, which one blocked request exhausts, and limits that a test can reach.

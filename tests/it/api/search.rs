@@ -4,11 +4,8 @@
 use diesel::RunQueryDsl;
 use diesel::dsl::sql;
 use diesel::sql_types::BigInt;
+use order_service::api::search::{self, Keys};
 use serde_json::{Value, json};
-
-use crate::db::migrations::complete_orders;
-use crate::workers::retention::clock_plus;
-use crate::workers::retention::plans::{PLAN_OF, plan, statements_of};
 use support::database::{Database, Dialect};
 use support::erp::FakeErp;
 use support::http::Caller;
@@ -16,7 +13,9 @@ use support::orders::with;
 use support::relay::{ManualRelay, connect as connect_erp};
 use support::world::{TENANT, World, on_both_databases, on_postgres};
 
-use order_service::api::search::{self, Keys};
+use crate::db::migrations::complete_orders;
+use crate::server::retention::clock_plus;
+use crate::server::retention::plans::{PLAN_OF, plan, statements_of};
 
 /// An order as a shop sends it, with this number in all its names.
 fn order(number: u32) -> Value {
@@ -261,7 +260,7 @@ on_both_databases! {
     async fn an_operation_filter_scans_a_bounded_number_of_rows_in_matrix(world: World) {
         world.shop().post("/v1/orders", "old", &order(0)).await.expect(201);
         world.database().execute("UPDATE operations SET status = 'unresolved', command = 'orders.put', created_at = '2020-01-01 00:00:00'");
-        crate::workers::retention::seed(world.database(), "k", 50_000, 3_600, 3_600);
+        crate::server::retention::seed(world.database(), "k", 50_000, 3_600, 3_600);
         let shop = world.shop();
         let page = async |query: &str| shop.get(&format!("/v1/operations?{query}")).await.expect(200).json();
         let first = page("command=orders.put").await;
@@ -284,7 +283,7 @@ on_both_databases! {
         world.database().execute(&format!(
             "{numbers} INSERT INTO order_names (tenant_id, name, order_id) SELECT 'acme', 'name-' || n, 'ord_' || n FROM n"
         ));
-        crate::workers::retention::seed(world.database(), "k", 20_000, 60, 60);
+        crate::server::retention::seed(world.database(), "k", 20_000, 60, 60);
         if world.dialect() == Dialect::Postgres {
             world.database().execute(PLAN_OF);
         }
@@ -313,7 +312,7 @@ on_postgres! {
              UPDATE orders SET version = 2 WHERE order_id = 'ord_1'; ANALYZE orders",
         );
         let filter = search::Filter { changed_since: "2021-01-01T00:00:00".parse().ok(), ..search::Filter::default() };
-        let read = crate::workers::retention::connect(world.database()).snapshot(|db| {
+        let read = crate::server::retention::connect(world.database()).snapshot(|db| {
             assert_eq!(search::page(db, TENANT, &filter, 20)?.ids, ["ord_1".into()]);
             let read = diesel::select(sql::<BigInt>("pg_stat_get_xact_tuples_returned('orders_by_time'::regclass)"));
             Ok(order_service::on_db!(db, conn => read.get_result::<i64>(conn))?)

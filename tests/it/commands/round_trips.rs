@@ -21,8 +21,8 @@ use order_service::idempotency::{self, RequestContext, Retention, claim};
 use support::database::Dialect;
 use support::world::{CLIENT, TENANT, World, on_both_databases, on_postgres};
 
-use crate::workers::retention::plans::{PLAN_OF, plan, statements_of};
-use crate::workers::retention::{DAY, connect, seed};
+use crate::server::retention::plans::{PLAN_OF, plan, statements_of};
+use crate::server::retention::{DAY, connect, seed};
 
 /// A request for a new order with this number, as `Service::submit` builds it.
 fn request(number: u32) -> RequestContext {

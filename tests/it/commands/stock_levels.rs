@@ -12,7 +12,7 @@ use support::transaction::{OpenTransaction, until_waiting};
 use support::world::{TENANT, World, on_both_databases, on_either_database, on_postgres};
 
 use super::stock::{level, put, warehouse};
-use crate::workers::retention::plans::statements_of;
+use crate::server::retention::plans::statements_of;
 
 async fn put_all(caller: &Caller, key: &str, items: Value) -> Response {
     let body = json!({ "items": items });

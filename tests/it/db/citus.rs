@@ -18,7 +18,7 @@ use support::settings::config;
 use support::wait::eventually;
 use support::world::{TENANT, World, on_postgres};
 
-use crate::workers::retention::plans::statements_of;
+use crate::server::retention::plans::statements_of;
 
 /// The part of Citus that the service uses, in a schema of its own like the real one. The tenants
 /// whose names begin with `other` are on the first worker.

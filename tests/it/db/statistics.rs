@@ -12,7 +12,7 @@ use support::database::Database;
 use support::settings::config;
 use support::world::{World, on_postgres};
 
-use crate::workers::retention::plans::{plan, statements_of};
+use crate::server::retention::plans::{plan, statements_of};
 
 fn database(home: &tempfile::TempDir) -> Database {
     let url = format!("sqlite://{}", home.path().join("orders.db").display());

@@ -1,5 +1,5 @@
 //! The security events of the audit log. Those of people are in `single_sign_on.rs`, and erasures
-//! in `tests/it/order/erase.rs`.
+//! in `tests/it/orders/erase.rs`.
 
 use order_service::access::api_key;
 use reqwest::Method;

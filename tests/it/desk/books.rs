@@ -11,7 +11,7 @@ use support::world::{TENANT, World, on_both_databases};
 use super::balance::assert_shows;
 use super::repairs::{Operator, values};
 use crate::db::migrations::complete_orders;
-use crate::workers::retention::connect;
+use crate::server::retention::connect;
 
 async fn assert_lists(world: &World, query: &str, expected: &[&str]) {
     let page = world

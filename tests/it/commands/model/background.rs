@@ -12,7 +12,7 @@ use super::contract::{Age, Scope, TENANT_OF};
 use super::rules::{EXPORTS, Message, Tenant};
 use super::runner::{CLIENTS, Fixture, READ, Runner, WRITE};
 use super::step::Rights;
-use crate::workers::retention::{FORGOTTEN, SPENT, age_where, clock_plus};
+use crate::server::retention::{FORGOTTEN, SPENT, age_where, clock_plus};
 
 /// Long ago, as both databases write it.
 const LONG_AGO: &str = "2020-01-01 00:00:00";

@@ -9,7 +9,7 @@ use support::woocommerce::CHANNEL;
 use support::world::TENANT;
 
 use super::{DIALECTS, Saved};
-use crate::workers::retention::connect;
+use crate::server::retention::connect;
 
 #[tokio::test]
 async fn each_waiting_message_is_delivered_once_and_no_other_is_sent() {

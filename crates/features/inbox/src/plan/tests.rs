@@ -520,7 +520,7 @@ fn cancellation_and_deletion() {
     ]);
 }
 
-/// The states themselves are enumerated in `tests/it/order/lifecycle.rs`.
+/// The states themselves are enumerated in `tests/it/orders/lifecycle.rs`.
 #[test]
 #[rustfmt::skip]
 fn reopening() {

@@ -1,0 +1,113 @@
+//! An ERP that is restored from a backup gives the number of a lost parcel to its next one.
+
+use books::checks::plan::{self, Action, SaleFacts};
+use connector::erp::mapping::Mappings;
+use ledger::sale::{ErpId, Sale, SaleLine, SaleShipment, ShippedPart};
+use ledger::{Ledger, LedgerEvent, StateEvent};
+use model::time::Timestamp;
+use serde_json::json;
+
+use crate::books::advice::read;
+
+const LINES: [&str; 2] = ["mug", "book"];
+
+/// The parcel `OUT/7`: its mugs and books, the hour at which it has left, and its tracking number.
+type Parcel = ([i64; 2], i64, Option<&'static str>);
+
+/// A sale of three mugs and three books that has only this parcel.
+fn sale_with((pieces, hour, tracking_number): Parcel) -> Sale {
+    let id = ErpId("7".to_owned());
+    let mut lines = Vec::new();
+    for (name, qty) in LINES.into_iter().zip(pieces) {
+        let part = ShippedPart {
+            shipment: id.clone(),
+            qty: qty.into(),
+        };
+        lines.push(SaleLine {
+            id: ErpId(name.to_owned()),
+            line_id: Some(name.to_owned()),
+            qty: 3.into(),
+            shipped: vec![part],
+            ..SaleLine::default()
+        });
+    }
+
+    let shipment = SaleShipment {
+        id,
+        number: "OUT/7".to_owned(),
+        tracking_numbers: Vec::from_iter(tracking_number.map(str::to_owned)),
+        shipped_at: Some(Timestamp::default() + chrono::TimeDelta::hours(hour)),
+        ..SaleShipment::default()
+    };
+    Sale {
+        lines: Some(lines),
+        shipments: Some(vec![shipment]),
+        returns: Some(Vec::new()),
+        ..Sale::default()
+    }
+}
+
+/// Records the sale's new shipments, and returns their names with their lines.
+fn poll(ledger: &mut Ledger, sale: &Sale) -> String {
+    let facts = SaleFacts {
+        order_id: "o".into(),
+        mappings: Mappings::default(),
+        ledger: ledger.clone(),
+        erased: false,
+        is_current: true,
+        payments: Vec::new(),
+        payouts: Vec::new(),
+        attributed: Vec::new(),
+        last: None,
+    };
+
+    let mut words = Vec::new();
+    for action in plan::plan(sale, &facts) {
+        let Action::Ship(shipment) = action else {
+            continue;
+        };
+
+        words.push(shipment.external_shipment_id.clone());
+        for item in &shipment.items {
+            words.push(format!("{} {}", item.qty, item.line_id));
+        }
+        *ledger = ledger
+            .apply(&LedgerEvent::Shipped(shipment))
+            .expect("any order can ship");
+    }
+    words.join(", ")
+}
+
+#[test]
+fn another_parcel_with_a_recorded_number_is_recorded_once() {
+    const LOST: Parcel = ([1, 0], 1, Some("JD1"));
+
+    // The parcels that have the number after each restore, and what is recorded for the last one.
+    let rows: [(&[Parcel], &str); 8] = [
+        (&[([0, 1], 2, Some("JD2"))], "OUT/7 #2, 1 book"),
+        (&[([0, 1], 1, None)], "OUT/7 #2, 1 book"),
+        (&[([2, 0], 2, None)], "OUT/7 #2, 1 mug"),
+        (&[([0, 1], 2, None), ([0, 3], 3, None)], "OUT/7 #3, 2 book"),
+        // The warehouse has sent the mug again. The shop learns of the second parcel.
+        (&[([1, 0], 2, Some("JD2"))], "OUT/7 #2"),
+        // Staff have entered the lost parcel again, or have corrected its tracking number.
+        (&[([1, 0], 2, None)], ""),
+        (&[([1, 0], 2, Some("JD1"))], ""),
+        (&[([1, 0], 1, Some("JD2"))], ""),
+    ];
+
+    for (parcels, expected) in rows {
+        let items = LINES.map(|name| json!({"lineId": name, "sku": name, "qty": 3}));
+        let order = read(&json!({"customerId": "c", "currency": "EUR", "items": items}));
+        let exported = Ledger::new(order).apply(&LedgerEvent::State(StateEvent::Exported));
+        let ledger = &mut exported.expect("it is new");
+        assert_eq!(poll(ledger, &sale_with(LOST)), "OUT/7, 1 mug");
+
+        let mut recorded = String::new();
+        for parcel in parcels {
+            recorded = poll(ledger, &sale_with(*parcel));
+            assert_eq!(poll(ledger, &sale_with(*parcel)), "", "{parcels:?}");
+        }
+        assert_eq!(recorded, expected, "{parcels:?}");
+    }
+}
