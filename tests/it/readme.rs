@@ -428,13 +428,7 @@ fn broken_links_are_detected() {
 /// With a second default binary in the workspace, `cargo run` and `make run` refuse to choose.
 #[test]
 fn the_service_is_the_only_default_binary() {
-    let arguments = ["metadata", "--no-deps", "--offline", "--format-version=1"];
-    let output = Command::new(env!("CARGO"))
-        .args(arguments)
-        .current_dir(support::repository::root())
-        .output()
-        .expect("Cargo runs");
-    let metadata: Value = serde_json::from_slice(&output.stdout).expect("Cargo prints JSON");
+    let metadata = support::repository::workspace();
     let packages = metadata["packages"].as_array().expect("there are packages");
     let defaults: Vec<&str> = packages
         .iter()

@@ -1,28 +1,27 @@
-//! Layering rules: which top-level modules may depend on which, and on which external crates.
+//! Layering rules: which modules may depend on which, and on which external crates. Between crates,
+//! Cargo enforces the direction.
 
 use super::source::{Mention, Source};
 use super::{Rule, Scope, Violation};
 
-/// A module may use only itself and those after it, so there are no cycles.
-const LAYERS: &[&str] = &[
-    "main",
-    "cli",
-    "app",
-    "desk",
-    "api",
-    "workers",
-    "commands",
-    "order",
-    "issues",
-    "outbox",
-    "connectors",
-    "idempotency",
-    "store",
-    "db",
-    "telemetry",
-    "config",
-    "problem",
-    "id",
+/// The modules of `src`. Each may use only its own layer and those after it. A module belongs to the
+/// layer with the longest path that contains it.
+const LAYERS: &[&[&str]] = &[
+    &["api"],
+    &["outbox/relay"],
+    &["commands"],
+    &["orders"],
+    &["issues"],
+    &["outbox"],
+    &["connections/connectors"],
+    &["idempotency"],
+    &["orders/rows", "stock", "mail", "connections", "access"],
+    &["background"],
+    &["db"],
+    &["telemetry"],
+    &["config"],
+    &["problem"],
+    &["id"],
 ];
 
 /// The modules of the Odoo connector, under the same rule.
@@ -59,38 +58,45 @@ const ODOO_LAYERS: &[&str] = &[
     "record",
 ];
 
-const EDGE: &[&str] = &["main", "cli", "app", "desk", "api"];
-/// The modules that may use Diesel. There is no repository layer: a read handler has its own query.
+/// The modules of `src` and the crates that may use Diesel. There is no repository layer: a read
+/// handler has its own query.
 const STORAGE: &[&str] = &[
-    "desk",
     "api",
-    "workers",
     "commands",
-    "order",
+    "orders",
     "issues",
     "outbox",
     "idempotency",
-    "store",
+    "stock",
+    "mail",
+    "connections",
+    "access",
     "db",
     "id",
+    "books",
+    "inbox",
+    "stock-sync",
+    "notify",
+    "desk",
+    "server",
 ];
 
-/// Crates by name prefix, and the modules that may use them.
+/// External crates by name prefix, and the modules of `src` and the crates that may use them.
 const CRATES: &[(&str, &[&str])] = &[
-    ("actix", EDGE),
-    ("utoipa", EDGE),
-    ("odoo", &["connectors"]),
-    ("tryton", &["connectors"]),
-    ("smtp", &["connectors"]),
-    ("minijinja", &["store"]),
+    ("actix", &["api", "desk", "server"]),
+    ("utoipa", &["api"]),
+    ("odoo", &["server"]),
+    ("tryton", &["server"]),
+    ("woocommerce", &["server"]),
+    ("minijinja", &["mail"]),
     ("askama", &["desk"]),
     ("diesel", STORAGE),
     ("r2d2", STORAGE),
     ("opentelemetry", &["telemetry"]),
-    ("dotenvy", &["main", "config"]),
+    ("dotenvy", &["config"]),
 ];
 
-const STATUS_WRITER: &str = "src/store/order/state.rs";
+const STATUS_WRITER: &str = "src/orders/rows/order/state.rs";
 
 pub const RULES: &[Rule] = &[
     Rule {
@@ -100,29 +106,35 @@ pub const RULES: &[Rule] = &[
         bad: &[
             ("src/db/mod.rs", "use crate::idempotency::claim;"),
             ("src/problem.rs", "use crate::db;"),
-            ("src/workers/relay.rs", "use crate::{db::Db, api::body};"),
+            ("src/outbox/relay.rs", "use crate::{db::Db, api::body};"),
             (
-                "src/store/line.rs",
+                "src/stock/line.rs",
                 "fn f() { super::super::outbox::append(); }",
             ),
-            ("src/store/mod.rs", "use super::outbox;"),
+            ("src/stock/mod.rs", "use super::outbox;"),
             (
                 "src/outbox/mod.rs",
                 "stamp!(db, { crate::commands::run() });",
             ),
+            ("src/outbox/enqueue.rs", "use super::relay::Relay;"),
+            ("src/issues/stored.rs", "use crate::orders::Update;"),
             ("src/somewhere.rs", "fn f() {}"),
             ("src/api/mod.rs", "use crate::Db;"),
         ],
         good: &[
             (
                 "src/idempotency/claim.rs",
-                "use crate::db::Db; use super::key; use crate::{json, store};",
+                "use crate::db::Db; use super::key; use crate::{json, stock};",
             ),
             (
-                "src/store/mod.rs",
+                "src/stock/mod.rs",
                 "use crate::money::Amount; mod line { use super::super::json; }",
             ),
-            ("src/main.rs", "use order_service::app::App;"),
+            (
+                "src/outbox/relay/record.rs",
+                "use crate::orders::transition;",
+            ),
+            ("src/issues/stored.rs", "use crate::orders::rows::order;"),
         ],
     },
     Rule {
@@ -130,23 +142,32 @@ pub const RULES: &[Rule] = &[
         scope: Scope::Service,
         check: upward_uses_in_odoo,
         bad: &[
-            ("crates/odoo/src/read.rs", "use crate::amend::Goal;"),
-            ("crates/odoo/src/api.rs", "use super::session::Session;"),
-            ("crates/odoo/src/api/rpc.rs", "use crate::{record, lookup};"),
             (
-                "crates/odoo/src/read/money.rs",
+                "crates/connectors/odoo/src/read.rs",
+                "use crate::amend::Goal;",
+            ),
+            (
+                "crates/connectors/odoo/src/api.rs",
+                "use super::session::Session;",
+            ),
+            (
+                "crates/connectors/odoo/src/api/rpc.rs",
+                "use crate::{record, lookup};",
+            ),
+            (
+                "crates/connectors/odoo/src/read/money.rs",
                 "fn f() { super::super::payment::memo(); }",
             ),
-            ("crates/odoo/src/stock.rs", "use crate::Odoo;"),
-            ("crates/odoo/src/somewhere.rs", "fn f() {}"),
+            ("crates/connectors/odoo/src/stock.rs", "use crate::Odoo;"),
+            ("crates/connectors/odoo/src/somewhere.rs", "fn f() {}"),
         ],
         good: &[
             (
-                "crates/odoo/src/amend/lines.rs",
+                "crates/connectors/odoo/src/amend/lines.rs",
                 "use super::goal::Goal; use crate::{read, record::SALE}; pub(crate) fn f() {}",
             ),
-            ("crates/odoo/src/lib.rs", "use crate::amend;"),
-            ("crates/tryton/src/api.rs", "use crate::Tryton;"),
+            ("crates/connectors/odoo/src/lib.rs", "use crate::amend;"),
+            ("crates/connectors/tryton/src/api.rs", "use crate::Tryton;"),
         ],
     },
     Rule {
@@ -156,8 +177,11 @@ pub const RULES: &[Rule] = &[
         bad: &[
             ("src/commands/order.rs", "use actix_web::web;"),
             ("src/problem.rs", "#[derive(utoipa::ToSchema)] struct A;"),
-            ("crates/odoo/src/lib.rs", "use diesel::prelude::*;"),
-            ("src/workers/relay.rs", "use odoo::OdooDriver;"),
+            (
+                "crates/connectors/odoo/src/lib.rs",
+                "use diesel::prelude::*;",
+            ),
+            ("src/outbox/relay.rs", "use odoo::OdooDriver;"),
         ],
         good: &[
             ("src/api/orders.rs", "use actix_web::web;"),
@@ -208,14 +232,25 @@ pub const RULES: &[Rule] = &[
     },
 ];
 
-fn layer(module: &str) -> Option<usize> {
-    LAYERS.iter().position(|name| *name == module)
+/// The layer of a path such as `orders/rows/order`.
+fn layer(path: &str) -> Option<usize> {
+    let contains = |module: &str| format!("{path}/").starts_with(&format!("{module}/"));
+
+    LAYERS
+        .iter()
+        .enumerate()
+        .flat_map(|(layer, modules)| modules.iter().map(move |module| (layer, *module)))
+        .filter(|(_, module)| contains(module))
+        .max_by_key(|(_, module)| module.len())
+        .map(|(layer, _)| layer)
 }
 
 fn upward_uses(file: &Source) -> Vec<Violation> {
-    let module = file.module();
-    // Cargo enforces the direction of dependencies between crates.
-    if module == "lib" || module == "crates" {
+    let Some(inside) = file.path.strip_prefix("src/") else {
+        return Vec::new();
+    };
+    let module = inside.trim_end_matches(".rs");
+    if module == "lib" {
         return Vec::new();
     }
     let Some(own) = layer(module) else {
@@ -230,8 +265,8 @@ fn upward_uses(file: &Source) -> Vec<Violation> {
         .iter()
         .filter(|mention| mention.names[0] == "crate" && mention.names.len() > 1)
     {
-        let other = mention.names[1].as_str();
-        let advice = match layer(other) {
+        let other = mention.names[1..].join("/");
+        let advice = match layer(&other) {
             Some(theirs) if theirs >= own => continue,
             Some(_) => format!("`{module}` must not depend on `{other}`"),
             // Macros are exported at the crate root; types must be named through their module.
@@ -249,7 +284,7 @@ fn upward_uses(file: &Source) -> Vec<Violation> {
 }
 
 fn upward_uses_in_odoo(file: &Source) -> Vec<Violation> {
-    let Some(path) = file.path.strip_prefix("crates/odoo/src/") else {
+    let Some(path) = file.path.strip_prefix("crates/connectors/odoo/src/") else {
         return Vec::new();
     };
     let module = path.split(['/', '.']).next().unwrap_or_default();
@@ -264,7 +299,8 @@ fn upward_uses_in_odoo(file: &Source) -> Vec<Violation> {
     for mention in &file.mentions {
         // A path with `super` is resolved from the root of the repository, and not of the crate.
         let names: Vec<&str> = mention.names.iter().map(String::as_str).collect();
-        let (["crate", "crates", "odoo", "src", other, ..] | ["crate", other, ..]) = names[..]
+        let (["crate", "crates", "connectors", "odoo", "src", other, ..] | ["crate", other, ..]) =
+            names[..]
         else {
             continue;
         };
@@ -306,7 +342,7 @@ fn status_writes(file: &Source) -> Vec<Violation> {
     writes
         .map(|(line, _)| Violation {
             line,
-            advice: "apply an event with `order::Update`".to_owned(),
+            advice: "apply an event with `orders::Update`".to_owned(),
         })
         .collect()
 }
@@ -328,4 +364,31 @@ fn unless_in(
             advice: format!("`{}`: {advice}", mention.text()),
         })
         .collect()
+}
+
+/// `RUST_LOG` matches the beginning of a crate's name, so `order_service=debug` covers only the crates
+/// whose names begin like that.
+#[test]
+fn every_crate_that_logs_is_named_after_the_service() {
+    let workspace = support::repository::workspace();
+    let packages = workspace["packages"]
+        .as_array()
+        .expect("there are packages");
+
+    let mut names = Vec::new();
+    for package in packages {
+        let dependencies = package["dependencies"].as_array().expect("a list");
+        let name = package["name"].as_str().expect("a package has a name");
+
+        let is_example = name.starts_with("minimal");
+        if !is_example && dependencies.iter().any(|used| used["name"] == "log") {
+            names.push(name);
+        }
+    }
+
+    assert!(names.contains(&"order-service-inbox"), "{names:?}");
+    assert!(
+        names.iter().all(|name| name.starts_with("order-service")),
+        "{names:?}"
+    );
 }

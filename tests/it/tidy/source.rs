@@ -79,12 +79,15 @@ impl Source {
         self.path.starts_with("tests/") || self.path.ends_with("/tests.rs")
     }
 
-    /// The top-level module of the file: `api` for `src/api/orders.rs`, `main` and
-    /// `lib` for themselves.
+    /// The top-level module of a file in `src`, such as `api` for `src/api/orders.rs`. For a file of
+    /// another crate, that crate's folder, such as `desk`.
     pub fn module(&self) -> &str {
-        let inside = self.path.strip_prefix("src/").unwrap_or(&self.path);
-        let end = inside.find(['/', '.']).unwrap_or(inside.len());
-        &inside[..end]
+        if let Some(inside) = self.path.strip_prefix("src/") {
+            return inside.split(['/', '.']).next().unwrap_or_default();
+        }
+
+        let folder = self.path.split("/src/").next().unwrap_or_default();
+        folder.rsplit('/').next().unwrap_or_default()
     }
 }
 
