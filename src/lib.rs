@@ -8,7 +8,10 @@
 //!    transaction. A retry finds the claim and gets the stored response, byte for byte.
 //! 3. [`outbox::relay`] delivers the messages that the command put into the [`outbox`].
 //!
-//! `docs/ARCHITECTURE.md` explains the design, and lists the modules in the order of their layers.
+//! This crate is a library. The program's [`main`], in `crates/server/src/lib.rs`, mounts these routes
+//! and starts the features around them. `docs/ARCHITECTURE.md` explains the design.
+//!
+//! [`main`]: ../order_service_server/fn.main.html
 
 pub mod access;
 pub mod api;
