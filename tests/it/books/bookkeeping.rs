@@ -397,6 +397,23 @@ on_both_databases! {
             assert_eq!(order.messages("refund.created"), ["delivered", "waiting"]);
         }
     }
+
+    async fn reconcile_resends_no_refund_whose_money_an_operator_has_accepted(world: World) {
+        let order = PaidOrder::new(&world).await;
+        let refund_id = order.refund().await;
+        assert_eq!(order.check(&order.credited_sale(&refund_id)), "agrees");
+
+        let mut restored = order.sale();
+        money(&mut restored).bookings.clear();
+        order.check(&restored);
+        world.database().execute("UPDATE issues SET state = 'closed' WHERE code = 'payment_differs'");
+        assert_eq!(world.count("issues WHERE state = 'closed'"), 1);
+        assert_eq!(world.count("issues WHERE state = 'open' AND code = 'net_sale_differs'"), 1);
+
+        order.reconcile(&restored, true).await;
+        assert_eq!(order.messages("payment.received"), ["delivered"]);
+        assert_eq!(order.messages("refund.created"), ["delivered"]);
+    }
 }
 
 on_either_database! {

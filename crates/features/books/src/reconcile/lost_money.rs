@@ -46,6 +46,11 @@ impl LostMoney {
         // An operator who has accepted a difference may have booked that money in another way.
         if has_closed_issue(ours, IssueCode::PaymentDiffers) {
             payments.clear();
+
+            // A refund that is sent again can be paid out again.
+            if refunds.iter().any(|refund| !refund.moved().is_zero()) {
+                refunds.clear();
+            }
         }
         if has_closed_issue(ours, IssueCode::NetSaleDiffers) {
             refunds.clear();
