@@ -45,7 +45,7 @@ groups:
         annotations:
           summary: "{{ $labels.tenant }}: {{ $value }} orders, payments or mails need attention"
           description: >-
-            They are not retried automatically. `GET /v1/issues` lists them with the reason. Fix the
+            They are not retried automatically. `GET /v1/issues` lists each with its cause. Fix the
             cause, such as an unknown SKU, then retry or resolve each.
           runbook: docs/runbook.md#alerts
 

@@ -442,7 +442,7 @@ pub fn finish(request: &HttpRequest, result: Result<HttpResponse, Problem>) -> H
             title: match problem.code {
                 Code::InvalidRequest => "The form is incomplete or invalid",
                 // The catalogue's title blames a scope, but the desk also refuses foreign forms.
-                Code::Forbidden => "The desk has refused this request",
+                Code::Forbidden => "The desk has rejected this request",
                 _ => entry.title,
             },
             detail: &problem.detail,
