@@ -46,15 +46,14 @@ fn routes(service: &mut ServiceConfig, cors: Cors) {
 /// The loop of each feature. They run in every process that has a relay.
 fn feature_loops(config: &Config, pools: &Pools, relay: &Relay) -> Vec<Task> {
     let service = Service::for_workers(config, pools);
+    let inbox = Inbox::new(config, pools, service.clone());
     let checks = ErpPoller::new(config, pools, service.clone()).with_gateways(relay.gateways());
+    let stock_sync = StockSyncer::new(config, pools, service);
 
     vec![
-        task(
-            "the inbox",
-            Inbox::new(config, pools, service.clone()).run(),
-        ),
+        task("the inbox", inbox.run()),
         task("ERP sync", checks.run()),
-        task("stock sync", StockSyncer::new(config, pools, service).run()),
+        task("stock sync", stock_sync.run()),
         task("the notifier", Notifier::new(config, pools).run()),
     ]
 }
