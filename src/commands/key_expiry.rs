@@ -1,8 +1,9 @@
 //! Deletes idempotency keys whose retention has ended, so that they can be claimed again. A key's
-//! claim, operation and outbox messages are deleted together.
+//! claim, operation and outbox messages are deleted together. A stored response is deleted
+//! earlier, after its TTL.
 //!
-//! The retention job does this in batches. A request that reuses an expired key does it too, so
-//! expiry never depends on when the job last ran.
+//! The cleaner does this in batches. A request that reuses an expired key deletes that key itself, so
+//! expiry never depends on when the cleaner last ran.
 
 use std::collections::BTreeMap;
 

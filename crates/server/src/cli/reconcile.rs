@@ -44,7 +44,7 @@ pub(crate) fn run(config: &Config, args: &Reconcile) -> Result<ExitCode, CliErro
         } else {
             ExitCode::from(DIFFERENT)
         }),
-        Err(error) if crate::cli::arguments::is_broken_pipe(error.as_ref()) => Err(error),
+        Err(error) if super::arguments::is_broken_pipe(error.as_ref()) => Err(error),
         Err(error) => {
             hint(format!("order-service: {error}"));
             Ok(ExitCode::from(TROUBLE))

@@ -1,4 +1,6 @@
-//! Takes checks from [their queue](order_service::orders::rows::order_check::queue), and puts them back.
+//! Takes checks from [their queue], and puts them back.
+//!
+//! [their queue]: order_service::orders::rows::order_check::queue
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
-//! Saves the [snapshot](order_service::connections::shop::snapshots) that the inbox has applied, and searches those
-//! of a shop.
+//! Saves the [snapshot] that the inbox has applied, and searches the snapshots of a shop.
+//!
+//! [snapshot]: order_service::connections::shop::snapshots
 
 use diesel::dsl::{exists, not};
 use diesel::prelude::*;

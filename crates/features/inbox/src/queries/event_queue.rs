@@ -12,10 +12,8 @@ use order_service::db::{Db, DbError, Timestamp};
 use order_service::id::TenantId;
 use order_service::{of_order, on_db};
 
-use crate::queries::event_queue;
-
 /// The tenants and channels that have an event due.
-pub(super) fn channels_due(db: &mut Db) -> Result<Vec<(TenantId, String)>, DbError> {
+fn channels_due(db: &mut Db) -> Result<Vec<(TenantId, String)>, DbError> {
     let now = db.now()?;
     Ok(on_db!(db, conn => events::table
         .filter(is_pending())
@@ -114,7 +112,7 @@ pub fn pending_bodies(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<String
 
 /// The shops that have an event due and are not paused.
 pub fn with_events_due(db: &mut Db) -> Result<Vec<Shop>, DbError> {
-    let due = event_queue::channels_due(db)?;
+    let due = channels_due(db)?;
     if due.is_empty() {
         return Ok(Vec::new());
     }
