@@ -12,7 +12,7 @@ use order_service::issues::{Answer, Issue, IssueCode, IssueList, OrderForm};
 use order_service::orders::{decision, questions};
 use serde_json::{Value, json};
 
-pub(super) fn read<T: Body>(body: &Value) -> T {
+pub fn read<T: Body>(body: &Value) -> T {
     let json = model::json::parse(body.to_string().as_bytes()).expect("it is JSON");
     T::parse(&json).expect("it is a valid body")
 }
