@@ -21,6 +21,14 @@ use support::world::{
 
 const LIMIT: Duration = Duration::from_mins(3);
 
+#[test]
+fn the_version_names_the_program_and_not_its_package() {
+    let output = process::run("sqlite://unused.db", &["--version"], &[]);
+
+    let expected = format!("order-service {}\n", env!("CARGO_PKG_VERSION"));
+    assert_eq!(String::from_utf8_lossy(&output.stdout), expected);
+}
+
 /// Says that the service did not start, and why: exit code 1 and one line that names the setting.
 fn fails_with(database_url: &str, settings: &[(&str, &str)], words: &[&str]) {
     let mut process = Process::spawn(database_url, settings);

@@ -22,6 +22,7 @@ use crate::cleaner::{self, Cleaner, Due, SweepStep};
 
 #[derive(Parser)]
 #[command(
+    name = "order-service",
     version,
     about = "An order service with idempotent commands. Settings come from the environment and .env."
 )]
