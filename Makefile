@@ -73,7 +73,7 @@ chaos: ## run the chaos tests and write docs/chaos-report.md (options: MINUTES=3
 	@sh tests/tools/need-python.sh
 	$(CARGO) build --locked --release --bin order-service
 	TEST_PROGRAM=$(abspath $(TARGET))/release/order-service \
-		$(CARGO) test --locked --test chaos -- --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED)) --report docs/chaos-report.md
+		$(CARGO) test --locked --test chaos -- --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED)) --report $(abspath docs/chaos-report.md)
 
 test-desk: ## run the browser tests of the operator UI (installs Chromium, and an OpenID provider in target/; needs Node.js 20)
 	@sh tests/tools/need-postgres.sh
