@@ -1,7 +1,8 @@
 //! The connectors of this program, and what a tenant's ERP can do.
 //!
-//! This crate names no ERP and no shop. The program [registers](register) its connectors once, at its
-//! start, and they are looked up here by the `kind` that a connection stores.
+//! This crate does not depend on Odoo, Tryton or WooCommerce. The program [registers](register) its
+//! connectors once, at its start, and they are looked up here by the `kind` that a connection
+//! stores.
 
 use std::sync::OnceLock;
 use std::time::Duration;

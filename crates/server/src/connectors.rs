@@ -1,4 +1,5 @@
-//! The connectors that this program is built with. No other production code names their crates.
+//! The connectors that this program is built with. No other production code names the crates of Odoo,
+//! Tryton or WooCommerce.
 
 use connector::erp::{Driver, none};
 use order_service::connections::connectors::Connectors;

@@ -207,11 +207,11 @@ enum Action {
     MemoryEnds,
     /// Stock arrives.
     Restock,
-    /// `retention::sweep`, bodies.
+    /// `key_expiry::drop_bodies`.
     DropBody,
     /// Only with a flaw: the cleaner looks, without a lock.
     CleanerLooks,
-    /// `retention::sweep`, keys: it locks, without waiting, and deletes.
+    /// `key_expiry::forget_keys`: it locks, without waiting, and deletes.
     CleanerDeletes,
     /// The cleaner's COMMIT.
     CleanerCommits,
