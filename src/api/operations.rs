@@ -22,8 +22,8 @@ use super::annotations::schemas::{self, SchemaFn, command_schemas, one_of};
 use super::http::error::ApiError;
 use super::http::idempotent::{CommandResponse, Idempotent};
 use super::http::page::{self, Parameter, Query, Values, narrow, query_parameters};
-use super::http::prefer;
 use super::http::reader::{Reader, json_response, to_json};
+use super::http::{limits, prefer};
 use super::state::AppState;
 use crate::api::search::{MAX_SCANNED_ROWS, SELECTIVE_LIMIT, if_selective};
 use crate::commands::resolution::TARGET_FIELD;
@@ -45,15 +45,6 @@ mod delivery;
 
 pub(super) use delivery::OUTCOME;
 use delivery::{Delivery, ErpDelivery, MessageDelivery};
-
-/// The scope that shows all of a tenant's operations. Without it, a client sees only its own.
-pub(super) const READ_ALL_SCOPE: &str = "operations:read";
-
-/// The upper limit of `Prefer: wait`.
-const MAX_WAIT: Duration = Duration::from_mins(1);
-
-/// The polling interval suggested for an operation that is not final.
-const RETRY_AFTER_SECONDS: u64 = 1;
 
 /// Get an operation
 ///
@@ -92,31 +83,111 @@ const RETRY_AFTER_SECONDS: u64 = 1;
     security(("apiKey" = [])),
 )]
 pub async fn get_operation(reader: Reader) -> Result<HttpResponse, ApiError> {
-    let (mut row, mut delivery) = load(&reader).await?;
+    let mut operation = load(&reader).await?;
     let mut response = HttpResponse::Ok();
-    if let Some(wait) = prefer::wait(reader.request.headers()).map(|wait| wait.min(MAX_WAIT))
-        // The wait is only a preference (RFC 7240), so a tenant with too many long polls gets an
-        // immediate response.
-        && super::http::limits::admit_long_poll(&reader.request)
-    {
+
+    if let Some(wait) = admit_wait(&reader) {
         response.insert_header(prefer::applied(wait));
-        if !row.status.is_final() {
-            // The attempts can take 100 kB, and thousands of requests may be waiting.
-            drop(delivery);
-            let change = reader.state.watch.changed(
-                &reader.caller.tenant_id,
-                &row.operation_id,
-                row.updated_at,
-            );
-            let _ = tokio::time::timeout(wait, change).await;
-            reader.reauthenticate().await?;
-            (row, delivery) = load(&reader).await?;
-        }
+        operation = wait_for_change(&reader, operation, wait).await?;
     }
+
+    let StoredOperation { row, delivery } = operation;
     if !row.status.is_final() {
         response.insert_header((RETRY_AFTER, RETRY_AFTER_SECONDS));
     }
+
     Ok(response.json(row.view(delivery)))
+}
+
+/// The scope that shows all of a tenant's operations. Without it, a client sees only its own.
+pub(super) const READ_ALL_SCOPE: &str = "operations:read";
+
+/// The upper limit of `Prefer: wait`.
+const MAX_WAIT: Duration = Duration::from_mins(1);
+
+/// The polling interval suggested for an operation that is not final.
+const RETRY_AFTER_SECONDS: u64 = 1;
+
+/// An operation, with the delivery of its message if it has one.
+struct StoredOperation {
+    row: Row,
+    delivery: Option<Delivery>,
+}
+
+/// Loads the operation that the path names, if the caller may see it.
+async fn load(reader: &Reader) -> Result<StoredOperation, ApiError> {
+    const NOT_FOUND: &str = "There is no operation with this id.";
+
+    let operation = reader
+        .find(find, Code::OperationNotFound, NOT_FOUND)
+        .await?;
+
+    // A 403 would tell the caller that another client has an operation with this id.
+    let is_own = operation.row.client_id == reader.caller.client_id;
+    if !is_own && !reader.caller.has_scope(READ_ALL_SCOPE) {
+        return Err(Problem::new(Code::OperationNotFound, NOT_FOUND).into());
+    }
+
+    Ok(operation)
+}
+
+/// Reads an operation and its delivery at the same moment, so that they never contradict each
+/// other.
+fn find(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    operation_id: &str,
+) -> Result<Option<StoredOperation>, DbError> {
+    db.snapshot(|db| {
+        let operation = operations::table
+            .find((tenant_id, operation_id))
+            .filter(retained());
+        let row = on_db!(&mut *db, conn => {
+            operation.select(Row::as_select()).first::<Row>(conn).optional()
+        })?;
+
+        let mut deliveries = delivery::of_operations(db, tenant_id, &[operation_id])?;
+        let delivery = deliveries.remove(operation_id);
+
+        Ok(row.map(|row| StoredOperation { row, delivery }))
+    })
+}
+
+/// For how long to hold the response, if the client has sent `Prefer: wait` and may wait.
+fn admit_wait(reader: &Reader) -> Option<Duration> {
+    let wait = prefer::wait(reader.request.headers())?;
+
+    // The wait is only a preference (RFC 7240), so a tenant with too many long polls gets an
+    // immediate response.
+    if !limits::admit_long_poll(&reader.request) {
+        return None;
+    }
+
+    Some(wait.min(MAX_WAIT))
+}
+
+/// Returns the operation as it is once it has changed, or after `wait`. The request holds no
+/// database connection in the meantime.
+async fn wait_for_change(
+    reader: &Reader,
+    operation: StoredOperation,
+    wait: Duration,
+) -> Result<StoredOperation, ApiError> {
+    if operation.row.status.is_final() {
+        return Ok(operation);
+    }
+
+    // The attempts can take 100 kB, and thousands of requests may be waiting.
+    let StoredOperation { row, delivery } = operation;
+    drop(delivery);
+
+    let watch = &reader.state.watch;
+    let change = watch.changed(&reader.caller.tenant_id, &row.operation_id, row.updated_at);
+    let _ = tokio::time::timeout(wait, change).await;
+
+    // The API key may have been revoked during the wait.
+    reader.reauthenticate().await?;
+    load(reader).await
 }
 
 /// List operations, or find one by idempotency key
@@ -402,34 +473,6 @@ impl Row {
             links,
         }
     }
-}
-
-async fn load(reader: &Reader) -> Result<(Row, Option<Delivery>), ApiError> {
-    const NOT_FOUND: &str = "There is no operation with this id.";
-    let found = reader
-        .find(find, Code::OperationNotFound, NOT_FOUND)
-        .await?;
-    if found.0.client_id == reader.caller.client_id || reader.caller.has_scope(READ_ALL_SCOPE) {
-        return Ok(found);
-    }
-    Err(Problem::new(Code::OperationNotFound, NOT_FOUND).into())
-}
-
-fn find(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    operation_id: &str,
-) -> Result<Option<(Row, Option<Delivery>)>, DbError> {
-    db.snapshot(|db| {
-        let row = on_db!(&mut *db, conn => operations::table
-            .find((tenant_id, operation_id))
-            .filter(retained())
-            .select(Row::as_select())
-            .first::<Row>(conn)
-            .optional())?;
-        let mut deliveries = delivery::of_operations(db, tenant_id, &[operation_id])?;
-        Ok(row.map(|row| (row, deliveries.remove(operation_id))))
-    })
 }
 
 fn read_page(

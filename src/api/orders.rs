@@ -91,7 +91,17 @@ pub async fn create_order(
     app: Data<AppState>,
     request: Idempotent<CreateOrder>,
 ) -> Result<CommandResponse, ApiError> {
-    request.submit(&app).await
+    // The extractor has authenticated the caller, and has read the key and the body.
+    let (caller, key) = (&request.caller, &request.key);
+
+    // One transaction claims the key, runs `CreateOrder::execute` and stores the response. If the
+    // key is already claimed, nothing is executed, and the outcome is a replay or a conflict.
+    let outcome = app
+        .service
+        .submit::<CreateOrder>(caller, key, request.payload)
+        .await;
+
+    request.reply.with(outcome)
 }
 
 /// Edit an order, or create one with your own id

@@ -8,7 +8,6 @@ use model::order::id::new_order_id;
 use super::{Command, Method, Spec, cause};
 use crate::db::DbError;
 use crate::id::OrderId;
-use crate::idempotency::RequestContext;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -36,26 +35,26 @@ impl Command for CreateOrder {
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let order_id = OrderId::from(new_order_id());
-        // Duplicates are rare, so the first attempt just inserts. After a unique violation, the
-        // retry looks the existing order up.
-        if tx.already_exists {
-            reject_duplicate(tx, &self.0)?;
-        }
-        let has_message = write_order(tx, &order_id, &self.0)?;
-        Ok(output(order_id, has_message))
-    }
-}
+        let CreateOrder(order) = self;
 
-fn output(order_id: OrderId, has_message: bool) -> CommandOutput {
-    CommandOutput {
-        status: 201,
-        state: Status::Accepted.as_str(),
-        id_field: "orderId",
-        path: order::order_path(&order_id),
-        order_id: Some(order_id.clone()),
-        id: order_id.into(),
-        has_message,
+        // A shop may send an order again under another key. That is rare, so the first try just
+        // inserts. Only after a unique violation does the next try look the existing order up.
+        if tx.already_exists {
+            reject_duplicate(tx, &order)?;
+        }
+
+        let order_id = OrderId::from(new_order_id());
+        let has_message = write_order(tx, &order_id, &order)?;
+
+        Ok(CommandOutput {
+            status: 201,
+            state: Status::Accepted.as_str(),
+            id_field: "orderId",
+            path: order::order_path(&order_id),
+            order_id: Some(order_id.clone()),
+            id: order_id.into(),
+            has_message,
+        })
     }
 }
 
@@ -66,25 +65,23 @@ pub(super) fn write_order(
     order_id: &OrderId,
     order: &Order,
 ) -> Result<bool, DbError> {
-    // A concurrent request may be inserting the same shop order with another key.
+    // The insert has to wait if a concurrent request is inserting the same shop order.
     tx.extend_lock_timeout()?;
+
+    // The order and its message commit together, so a crash cannot leave one without the other.
     order::insert(tx.db, &new_order(tx, order_id, order))?;
     outbox::enqueue_order(tx.db, cause(tx), order_id, order)
 }
 
 /// The row of `order` as this request inserts it.
 pub(super) fn new_order<'a>(tx: &Tx<'a>, order_id: &'a OrderId, order: &'a Order) -> NewOrder<'a> {
-    let RequestContext {
-        tenant_id,
-        client_id,
-        operation_id,
-        ..
-    } = tx.request;
+    let request = tx.request;
+
     NewOrder {
-        tenant_id,
+        tenant_id: &request.tenant_id,
         order_id,
-        client_id,
-        operation_id,
+        client_id: &request.client_id,
+        operation_id: &request.operation_id,
         order,
         now: tx.now,
     }
@@ -92,6 +89,8 @@ pub(super) fn new_order<'a>(tx: &Tx<'a>, order_id: &'a OrderId, order: &'a Order
 
 /// Rejects a shop order that already exists, with a link to the existing order.
 pub(super) fn reject_duplicate(tx: &mut Tx<'_>, order: &Order) -> Result<(), CommandError> {
-    let duplicate = order::duplicate(tx.db, &tx.request.tenant_id, order)?;
-    duplicate.map_or(Ok(()), |problem| Err(problem.into()))
+    match order::duplicate(tx.db, &tx.request.tenant_id, order)? {
+        Some(problem) => Err(problem.into()),
+        None => Ok(()),
+    }
 }

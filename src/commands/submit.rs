@@ -1,32 +1,35 @@
 //! The single entry point for commands. The API, the desk and the inbox all call
-//! [`Service::submit`], which authorises the caller and passes the command to [`idempotency::run`].
+//! [`Service::submit`], which takes a request to the transaction of [`idempotency::run`].
+//!
+//! That transaction alone makes a command idempotent. The steps around it keep the service
+//! responsive and observable: the gate, the tenant's limits, tracing and retries.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use model::json::{self, Json};
-
 use super::Command;
-use crate::access::api_key::cache::{self, KeyCache};
+use crate::access::api_key::cache::KeyCache;
 use crate::access::api_key::{Principal, UNKNOWN_KEY};
 use crate::commands::key_expiry;
-use crate::commands::limits::{SMALL_BODY, TenantLimits};
+use crate::commands::limits::TenantLimits;
 use crate::config::Config;
-use crate::connections::connection;
 use crate::db::{Db, DbError, Pool, Pools};
 use crate::id::TenantId;
-use crate::idempotency::fingerprint::{Fingerprint, Intent};
-use crate::idempotency::gate::Gate;
+use crate::idempotency::gate::{Gate, Permit};
 use crate::idempotency::key::IdempotencyKey;
 use crate::idempotency::response::Outcome;
 use crate::idempotency::tx::Tx;
-use crate::idempotency::{self, RequestContext, Retention, claim, difference};
-use crate::problem::{Code, Problem, Storage};
+use crate::idempotency::{self, RequestContext, Retention, claim};
+use crate::problem::{Code, Problem};
 use crate::telemetry::trace::{Span, SpanKind, traceparent};
 
-/// How often a transaction is attempted when it loses a race with a concurrent one.
-const MAX_ATTEMPTS: u32 = 3;
+mod erp_cache;
+mod parse;
+
+use erp_cache::ErpCache;
+
+/// How often a transaction is tried when it loses a race with a concurrent one.
+const MAX_TRIES: u32 = 3;
 
 /// Executes commands.
 #[allow(
@@ -61,6 +64,13 @@ pub struct CommandRequest {
     pub wait: Option<Duration>,
     /// The W3C trace id.
     pub trace_id: String,
+}
+
+/// A request that is ready for its transaction.
+struct Prepared<C> {
+    request: RequestContext,
+    /// The command, or the rejection of an invalid body.
+    command: Result<C, Problem>,
 }
 
 impl Service {
@@ -99,68 +109,123 @@ impl Service {
         key: &IdempotencyKey,
         request: CommandRequest,
     ) -> Result<Outcome, Problem> {
-        let deadline =
-            Instant::now() + request.wait.unwrap_or(self.wait_limit).min(self.wait_limit);
+        let prepared = self.prepare::<C>(caller, key, request).await?;
+
+        // Concurrent requests with one key wait here, so that they hold no database connection.
+        // Requests in other processes wait in the database, at the claim.
+        let Some(permit) = self.enter_gate(&prepared.request).await else {
+            return Ok(in_progress(&prepared.request));
+        };
+
+        let outcome = self.execute_in_transaction(prepared, permit).await?;
+
+        self.wake_relay_if_needed(&outcome);
+        Ok(outcome)
+    }
+
+    /// Runs the transaction that claims the key, executes the command and stores the response.
+    async fn execute_in_transaction<C: Command + Clone>(
+        &self,
+        Prepared { request, command }: Prepared<C>,
+        permit: Permit,
+    ) -> Result<Outcome, Problem> {
+        let erps = Arc::clone(&self.erps);
+        let transaction = move |db: &mut Db, request: &RequestContext, already_exists: bool| {
+            let lock_wait = request.remaining_wait();
+
+            idempotency::run(db, request, |db, now| {
+                // An invalid body is rejected only here, so that its rejection is stored too.
+                let command = command.clone()?;
+
+                let has_erp = erps.has_erp(db, &request.tenant_id)?;
+                command.execute(&mut Tx {
+                    db,
+                    request,
+                    now,
+                    lock_wait,
+                    has_erp,
+                    already_exists,
+                })
+            })
+        };
+
+        let tenant_id = request.tenant_id.clone();
         let trace_id = request.trace_id.clone();
+        let parent_span = traceparent::current();
+
+        // Diesel blocks, so this runs on another thread, once the tenant's limits allow it.
+        let outcome = self.write(&tenant_id, move |db| {
+            // The transaction outlives a client that disconnects, and so must its permit.
+            let _permit = permit;
+
+            traced(&request, parent_span.as_deref(), || {
+                with_retries(db, &request, transaction)
+            })
+        });
+
+        outcome.await.map_err(|error| error.problem(&trace_id))
+    }
+
+    /// Authorises the caller, parses the payload, and derives its fingerprint and the operation id.
+    /// Nothing is written, so an error leaves the key as it was.
+    async fn prepare<C: Command>(
+        &self,
+        caller: &Principal,
+        key: &IdempotencyKey,
+        request: CommandRequest,
+    ) -> Result<Prepared<C>, Problem> {
+        let wait = request.wait.unwrap_or(self.wait_limit).min(self.wait_limit);
+        let deadline = Instant::now() + wait;
+        let trace_id = request.trace_id.clone();
+
+        // The API key may have been revoked since the caller was authenticated.
         self.authenticate(&caller.key_hash, &trace_id)
             .await?
             .require(C::SPEC.scope)?;
 
-        let Parsed {
-            intent,
-            fingerprint,
-            field_digests,
-            command,
-        } = parse_off_thread::<C>(request).await?;
-        let operation_id = claim::operation_id(
-            &caller.tenant_id,
-            &caller.client_id,
-            C::SPEC.name,
-            key.as_str(),
-        );
-        let Some(permit) = self
-            .gate
-            .enter(self.pool.generation(), &operation_id, deadline)
-            .await
-        else {
-            return Ok(Outcome::InProgress { operation_id });
-        };
+        let parsed = parse::payload::<C>(request).await?;
+
+        let (tenant_id, client_id) = (&caller.tenant_id, &caller.client_id);
         let request = RequestContext {
-            tenant_id: caller.tenant_id.clone(),
-            client_id: caller.client_id.clone(),
+            tenant_id: tenant_id.clone(),
+            client_id: client_id.clone(),
             command: C::SPEC.name,
             key: key.clone(),
-            operation_id,
-            intent,
-            fingerprint,
-            field_digests,
-            trace_id: trace_id.clone(),
+            operation_id: claim::operation_id(tenant_id, client_id, C::SPEC.name, key.as_str()),
+            intent: parsed.intent,
+            fingerprint: parsed.fingerprint,
+            field_digests: parsed.field_digests,
+            trace_id,
             deadline,
             retention: self.retention,
         };
-        let erps = Arc::clone(&self.erps);
-        let parent = traceparent::current();
-        let outcome = self.write(&caller.tenant_id, move |db| {
-            // The transaction outlives a client that disconnects, and so must its permit.
-            let _permit = permit;
-            traced(&request, parent.as_deref(), || {
-                run_with_retries(db, &request, &command, &erps)
-            })
-        });
-        let outcome = outcome.await.map_err(|error| error.problem(&trace_id))?;
-        if matches!(
-            outcome,
-            Outcome::First {
-                rejected: false,
-                ..
-            }
-        ) {
-            self.pool.commits().notify_one();
-        }
-        Ok(outcome)
+        Ok(Prepared {
+            request,
+            command: parsed.command,
+        })
     }
 
-    /// The current owner and scopes of the API key with this hash, at most [`cache::TTL`] old.
+    /// Waits until no other request of this process has the same key. Returns `None` if one still
+    /// has it at the request's deadline.
+    async fn enter_gate(&self, request: &RequestContext) -> Option<Permit> {
+        let generation = self.pool.generation();
+        self.gate
+            .enter(generation, &request.operation_id, request.deadline)
+            .await
+    }
+
+    /// Tells this process's relay that the command may have queued a message. That only saves time:
+    /// after a crash at this point, the next poll of any relay finds the message.
+    fn wake_relay_if_needed(&self, outcome: &Outcome) {
+        if let Outcome::First { rejected, .. } = outcome
+            && !rejected
+        {
+            self.pool.commits().notify_one();
+        }
+    }
+
+    /// The current owner and scopes of the API key with this hash. They are at most
+    /// [`TTL`](crate::access::api_key::cache::TTL) old.
     ///
     /// # Errors
     /// 401 if the key is unknown, revoked or expired; 503 if the database is unavailable.
@@ -174,10 +239,12 @@ impl Service {
             .get(key_hash)
             .await
             .map_err(|error| error.problem(trace_id))?;
+
         principal.ok_or_else(|| Problem::new(Code::Unauthenticated, UNKNOWN_KEY))
     }
 
-    /// Runs `work` on a write connection, within the tenant's database slots.
+    /// Runs `work` on a write connection. It first waits for one of the tenant's database slots, so
+    /// that no tenant can fill the pool's queue.
     pub async fn write<T: Send + 'static>(
         &self,
         tenant_id: &TenantId,
@@ -198,159 +265,51 @@ fn traced(
     span.rename(format_args!("transaction {}", request.command));
     span.set("orders.tenant", &request.tenant_id);
     span.set("orders.operation_id", &request.operation_id);
+
     traceparent::sync_scope(span.traceparent(), transaction)
         .inspect_err(|_| span.fail("database error"))
 }
 
-/// Calls [`idempotency::run`], and again if the transaction lost a race. `command` is the parsed
-/// command or the rejection of an invalid body, which is stored like any other response.
-fn run_with_retries<C: Command + Clone>(
+/// Runs a transaction, and again if it has lost a race. The last argument of `transaction` is
+/// [`Tx::already_exists`].
+fn with_retries(
     db: &mut Db,
     request: &RequestContext,
-    command: &Result<C, Problem>,
-    erps: &ErpCache,
+    transaction: impl Fn(&mut Db, &RequestContext, bool) -> Result<Outcome, DbError>,
 ) -> Result<Outcome, DbError> {
-    let mut attempt = 0;
     let mut already_exists = false;
+    let mut tries = 0;
+
     loop {
-        attempt += 1;
-        let lock_wait = request.remaining_wait();
-        let mut result = idempotency::run(db, request, |db, now| {
-            let command = command.clone()?;
-            let has_erp = erps.has_erp(db, &request.tenant_id)?;
-            command.execute(&mut Tx {
-                db,
-                request,
-                now,
-                lock_wait,
-                has_erp,
-                already_exists,
-            })
-        });
+        let mut result = transaction(db, request, already_exists);
+        tries += 1;
+        let may_retry = tries < MAX_TRIES;
+
+        // A key that is past its retention is free again, even if the cleaner has not come by yet.
         if matches!(result, Err(DbError::ClaimStale)) {
             result = key_expiry::delete_expired_key(db, request).and(result);
         }
+
         match result {
-            Err(DbError::AlreadyExists(_)) if attempt < MAX_ATTEMPTS => already_exists = true,
-            Err(DbError::Serialization(_) | DbError::ClaimStale) if attempt < MAX_ATTEMPTS => {}
+            // A request with another key has created the same thing. The next try looks it up.
+            Err(DbError::AlreadyExists(_)) if may_retry => already_exists = true,
+
+            Err(DbError::Serialization(_) | DbError::ClaimStale) if may_retry => {}
+
+            // The wait for the key has ended. If other keys can be claimed, the database is
+            // healthy, and so a concurrent request holds this one.
             Err(DbError::ClaimHeld) if claim::trial_write(db, &request.tenant_id).is_ok() => {
-                return Ok(Outcome::InProgress {
-                    operation_id: request.operation_id.clone(),
-                });
+                return Ok(in_progress(request));
             }
+
             result => return result,
         }
     }
 }
 
-/// When each tenant was last seen to have an ERP, which saves a round trip per order.
-///
-/// Only "has an ERP" is cached. A stale "has none" would acknowledge an order and never deliver it;
-/// a stale "has one" only writes a message that the relay completes without sending.
-#[derive(Default)]
-struct ErpCache(Mutex<HashMap<TenantId, Instant>>);
-
-impl ErpCache {
-    fn has_erp(&self, db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbError> {
-        let now = Instant::now();
-        if self
-            .seen()
-            .get(tenant_id)
-            .is_some_and(|seen_at| now < *seen_at + cache::TTL)
-        {
-            return Ok(true);
-        }
-        let has_erp = connection::has_erp(db, tenant_id)?;
-        if has_erp {
-            self.seen().insert(tenant_id.clone(), now);
-        }
-        Ok(has_erp)
-    }
-
-    fn seen(&self) -> MutexGuard<'_, HashMap<TenantId, Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// Everything that can be computed before the transaction begins.
-struct Parsed<C> {
-    intent: Intent,
-    fingerprint: Fingerprint,
-    field_digests: String,
-    command: Result<C, Problem>,
-}
-
-/// Parses a large body on a blocking thread, so that it does not stall the other requests of its
-/// async worker.
-async fn parse_off_thread<C: Command>(request: CommandRequest) -> Result<Parsed<C>, Problem> {
-    if request.body.len() <= SMALL_BODY {
-        return parse(request);
-    }
-    let parsed = tokio::task::spawn_blocking(move || parse(request)).await;
-    parsed.map_err(|_| {
-        Problem::new(
-            Code::InternalError,
-            "The request body could not be processed.",
-        )
-    })?
-}
-
-/// The route and the path parameters of a command, under the names that its fingerprint covers.
-fn under_fingerprint_names<C: Command>(
-    parameters: Vec<(String, String)>,
-) -> (&'static str, Vec<(String, String)>) {
-    let Some(route) = C::FINGERPRINT_ROUTE else {
-        return (C::SPEC.route, parameters);
-    };
-
-    let names = route
-        .split('/')
-        .filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}'))
-        .map(str::to_owned);
-    let values = parameters.into_iter().map(|(_, value)| value);
-    (route, names.zip(values).collect())
-}
-
-fn parse<C: Command>(request: CommandRequest) -> Result<Parsed<C>, Problem> {
-    let CommandRequest {
-        parameters,
-        if_match,
-        if_none_match,
-        body,
-        ..
-    } = request;
-    // HTTP libraries send "no body" as zero bytes or as `null`.
-    let body = if C::SPEC.body_may_be_empty && matches!(body.trim_ascii(), b"" | b"null") {
-        Json::Object(Vec::new())
-    } else {
-        json::parse(&body)
-            .map_err(|malformed| Problem::new(Code::MalformedRequest, malformed.to_string()))?
-    };
-    let method = C::SPEC.method.as_str();
-    let (route, parameters) = under_fingerprint_names::<C>(parameters);
-    let table = C::SPEC.body;
-    let normal = table.normal(&body);
-    let intent = Intent {
-        method,
-        route,
-        parameters,
-        if_match,
-        if_none_match,
-        table,
-        body,
-        normal,
-    };
-    match C::parse(&intent) {
-        Err(problem) if problem.code.entry().storage == Storage::NotStored => Err(problem),
-        command => {
-            let fingerprint = Fingerprint::of(&intent);
-            let field_digests = difference::field_digests(&intent, &fingerprint);
-            Ok(Parsed {
-                intent,
-                fingerprint,
-                field_digests,
-                command,
-            })
-        }
+/// The outcome of a request that has waited in vain for another one with the same key.
+fn in_progress(request: &RequestContext) -> Outcome {
+    Outcome::InProgress {
+        operation_id: request.operation_id.clone(),
     }
 }

@@ -1,5 +1,12 @@
 //! The two rows of an idempotency key. The claim is the first row of a command's transaction and is
 //! never updated. The operation, which holds the stored response, is the last.
+//!
+//! Every request begins with [`try_insert`]. The one that gets the [`Claim`] executes its command,
+//! and ends with [`Claim::save_response`]. Every other request with that key goes on to [`load`]
+//! and [`ExistingClaim::replay_or_conflict`].
+//!
+//! Both rows commit together, so nobody ever sees a claim without its response. A crash before the
+//! commit leaves neither, and the retry is then the first request.
 
 use std::time::Duration;
 
@@ -47,158 +54,73 @@ pub fn try_insert(db: &mut Db, request: &RequestContext) -> Result<Option<Claim>
         fingerprint: request.fingerprint.as_str(),
         operation_id: &request.operation_id,
     };
+
     insert(db, &claim).map_err(|error| lock_timeout_as_held(request, error))
 }
 
 fn insert(db: &mut Db, claim: &NewClaim<'_>) -> Result<Option<Claim>, DbError> {
-    let created_at = on_db!(db, conn => diesel::insert_into(claims::table)
+    // The primary key picks the winner. A loser gets no row back, and its transaction stays usable.
+    let insert = diesel::insert_into(claims::table)
         .values(claim)
         .on_conflict_do_nothing()
-        .returning(claims::created_at)
-        .get_result(conn)
-        .optional())?;
+        .returning(claims::created_at);
+    let created_at = on_db!(db, conn => insert.get_result(conn).optional())?;
+
     Ok(created_at.map(|created_at| Claim { created_at }))
 }
 
-/// An earlier, committed claim with its stored response.
-#[derive(Debug, Queryable)]
-pub struct ExistingClaim {
-    fingerprint: String,
-    operation_id: String,
-    error: Option<String>,
-    order_id: Option<OrderId>,
-    resource: Option<String>,
-    response_status: i32,
-    response_content_type: String,
-    response_location: Option<String>,
-    response_body: Option<String>,
-    field_digests: Option<String>,
-    /// The end of the response TTL; `None` until the operation is final.
-    replay_until: Option<Timestamp>,
-    /// The end of the key retention; `None` until the operation is final.
-    retain_until: Option<Timestamp>,
-    now: Timestamp,
-}
-
-/// Loads the claim that made [`try_insert`] return `None`.
-///
-/// # Errors
-/// [`DbError::ClaimStale`] if the claim is past its retention, or the cleaner has deleted it since
-/// the insert. The caller deletes what is left and tries again.
-pub fn load(db: &mut Db, request: &RequestContext) -> Result<ExistingClaim, DbError> {
-    let tenant_id = &request.tenant_id;
-    let id = &request.operation_id;
-    let operation = operations::tenant_id
-        .eq(claims::tenant_id)
-        .and(operations::operation_id.eq(id));
-    let found: Option<ExistingClaim> = on_db!(db, conn => claims::table
-        .inner_join(operations::table.on(operation))
-        .filter(claims::tenant_id.eq(tenant_id))
-        .filter(claims::client_id.eq(&request.client_id))
-        .filter(claims::command.eq(request.command))
-        .filter(claims::idempotency_key.eq(request.key.as_str()))
-        .select((
-            claims::fingerprint,
-            operations::operation_id,
-            operations::error,
-            operations::order_id,
-            operations::resource,
-            operations::response_status,
-            operations::response_content_type,
-            operations::response_location,
-            operations::response_body,
-            operations::field_digests,
-            operations::replay_until,
-            operations::retain_until,
-            Clock,
-        ))
-        .get_result(conn)
-        .optional())?;
-    found
-        .filter(|claim| claim.retain_until.is_none_or(|end| end > claim.now))
-        .ok_or(DbError::ClaimStale)
-}
-
-impl ExistingClaim {
-    /// Replays the stored response if the payload is the same and the TTL has not passed. The
-    /// fingerprints are compared first, so a different payload never sees the stored response.
+impl Claim {
+    /// Stores the response of the command. A rejection is stored and replayed like a success.
     ///
     /// # Errors
-    /// [`DbError::Bug`] if this version of the service cannot read the stored rows.
-    pub fn replay_or_conflict(self, request: &RequestContext) -> Result<Outcome, DbError> {
-        let is_same = request
-            .intent
-            .matches(&self.fingerprint)
-            .map_err(|error| DbError::Bug(error.to_string()))?;
-        if !is_same {
-            return Ok(Outcome::Conflict(Box::new(self.conflict(request))));
-        }
-        let expires = self
-            .replay_until
-            .unwrap_or(self.now + request.retention.response_ttl);
-        let is_expired = self.is_expired();
-        match self.response_body {
-            Some(body) if !is_expired => {
-                let response = StoredResponse {
-                    status: u16::try_from(self.response_status).map_err(|_| {
-                        DbError::Bug(format!("invalid stored status {}", self.response_status))
-                    })?,
-                    content_type: self.response_content_type,
-                    location: self.response_location,
-                    body,
-                };
-                let ttl_remaining = (expires - self.now).to_std().unwrap_or_default();
-                Ok(Outcome::Replay {
-                    operation_id: self.operation_id,
-                    response,
-                    expires,
-                    ttl_remaining,
-                })
-            }
-            _ => Ok(Outcome::Expired(Box::new(self.expired()))),
-        }
-    }
-
-    fn is_expired(&self) -> bool {
-        self.replay_until.is_some_and(|end| end <= self.now)
-    }
-
-    fn conflict(&self, request: &RequestContext) -> Problem {
-        let detail = if self.error.as_deref() == Some(Code::InvalidRequest.entry().name) {
-            "The first request with this key was rejected as invalid. Send the corrected request with a new key."
-        } else {
-            "This key was already used with a different payload. This request was not executed."
+    /// A database error in `result` is returned, which rolls back the claim and frees the key.
+    pub fn save_response(
+        self,
+        db: &mut Db,
+        request: &RequestContext,
+        result: Result<CommandOutput, CommandError>,
+    ) -> Result<Outcome, DbError> {
+        let (response, result) = match result {
+            Ok(output) => succeeded(request, output),
+            Err(CommandError::Rejected(problem)) => rejected(request, *problem)?,
+            Err(CommandError::Db(error)) => return Err(error),
         };
-        let details = match &self.field_digests {
-            Some(stored) if !self.is_expired() => {
-                difference::differences(&request.intent, stored, &self.fingerprint)
-            }
-            _ => Vec::new(),
-        };
-        Problem {
-            details,
-            links: self.links(),
-            ..Problem::new(Code::IdempotencyKeyConflict, detail)
-        }
-    }
 
-    fn expired(&self) -> Problem {
-        let detail = "This request was already executed, and its stored response has passed its TTL. \
-            Nothing was executed now.";
-        let problem = Problem::new(Code::IdempotencyKeyExpired, detail);
-        Problem {
-            order_id: self.order_id.clone(),
-            links: self.links(),
-            ..problem
-        }
-    }
+        // The TTL of an operation that is still being delivered starts when the delivery ends.
+        let now = self.created_at;
+        let completed_at = result.status.is_final().then_some(now);
+        let retention = request.retention;
 
-    fn links(&self) -> Links {
-        let links = match &self.resource {
-            Some(path) => Links::default().with("self", path),
-            None => Links::default(),
+        let operation = NewOperation {
+            tenant_id: request.tenant_id.clone(),
+            operation_id: request.operation_id.clone(),
+            client_id: request.client_id.clone(),
+            command: request.command,
+            idempotency_key: request.key.as_str().to_owned(),
+            status: result.status,
+            error: result.error,
+            order_id: result.order_id,
+            resource: result.resource,
+            response_status: i32::from(response.status),
+            response_content_type: response.content_type.clone(),
+            response_location: response.location.clone(),
+            response_body: response.body.clone(),
+            field_digests: request.field_digests.clone(),
+            trace_id: request.trace_id.clone(),
+            created_at: now,
+            updated_at: now,
+            completed_at,
+            replay_until: completed_at.map(|at| at + retention.response_ttl),
+            retain_until: completed_at.map(|at| at + retention.key_retention),
         };
-        links.with("operation", operation_path(&self.operation_id))
+        db.insert(operations::table, operation)?;
+
+        Ok(Outcome::First {
+            operation_id: request.operation_id.clone(),
+            rejected: result.error.is_some(),
+            expires: now + retention.response_ttl,
+            response,
+        })
     }
 }
 
@@ -227,58 +149,6 @@ struct NewOperation {
     retain_until: Option<Timestamp>,
 }
 
-impl Claim {
-    /// Stores the response of the command. A rejection is stored and replayed like a success.
-    ///
-    /// # Errors
-    /// A database error in `result` is returned, which rolls back the claim and frees the key.
-    pub fn save_response(
-        self,
-        db: &mut Db,
-        request: &RequestContext,
-        result: Result<CommandOutput, CommandError>,
-    ) -> Result<Outcome, DbError> {
-        let (response, result) = match result {
-            Ok(output) => succeeded(request, output),
-            Err(CommandError::Rejected(problem)) => rejected(request, *problem)?,
-            Err(CommandError::Db(error)) => return Err(error),
-        };
-        let now = self.created_at;
-        let retention = request.retention;
-        // The TTL of an operation that is still being delivered starts when the delivery ends.
-        let completed_at = result.status.is_final().then_some(now);
-        let operation = NewOperation {
-            tenant_id: request.tenant_id.clone(),
-            operation_id: request.operation_id.clone(),
-            client_id: request.client_id.clone(),
-            command: request.command,
-            idempotency_key: request.key.as_str().to_owned(),
-            status: result.status,
-            error: result.error,
-            order_id: result.order_id,
-            resource: result.resource,
-            response_status: i32::from(response.status),
-            response_content_type: response.content_type.clone(),
-            response_location: response.location.clone(),
-            response_body: response.body.clone(),
-            field_digests: request.field_digests.clone(),
-            trace_id: request.trace_id.clone(),
-            created_at: now,
-            updated_at: now,
-            completed_at,
-            replay_until: completed_at.map(|at| at + retention.response_ttl),
-            retain_until: completed_at.map(|at| at + retention.key_retention),
-        };
-        db.insert(operations::table, operation)?;
-        Ok(Outcome::First {
-            operation_id: request.operation_id.clone(),
-            rejected: result.error.is_some(),
-            expires: now + retention.response_ttl,
-            response,
-        })
-    }
-}
-
 /// The columns of an operation that depend on the command's result.
 struct OperationResult {
     status: Status,
@@ -287,28 +157,32 @@ struct OperationResult {
     resource: Option<String>,
 }
 
+/// What is stored of a command that has succeeded.
 fn succeeded(request: &RequestContext, output: CommandOutput) -> (StoredResponse, OperationResult) {
     let response = output.to_response(&request.operation_id);
+
+    // An operation with a message goes on until the relay has delivered that message.
     let status = if output.has_message {
         Status::Processing
     } else {
         Status::Succeeded
     };
-    (
-        response,
-        OperationResult {
-            status,
-            error: None,
-            order_id: output.order_id,
-            resource: Some(output.path),
-        },
-    )
+
+    let result = OperationResult {
+        status,
+        error: None,
+        order_id: output.order_id,
+        resource: Some(output.path),
+    };
+    (response, result)
 }
 
+/// What is stored of a command that was rejected.
 fn rejected(
     request: &RequestContext,
-    problem: Problem,
+    mut problem: Problem,
 ) -> Result<(StoredResponse, OperationResult), DbError> {
+    // A problem that may pass, such as a 503, must not become the response to every retry.
     let entry = problem.code.entry();
     if entry.storage != Storage::Stored {
         return Err(DbError::Bug(format!(
@@ -316,18 +190,16 @@ fn rejected(
             entry.name
         )));
     }
-    let problem = Problem {
-        links: problem
-            .links
-            .with("operation", operation_path(&request.operation_id)),
-        ..problem
-    };
+
+    let operation = operation_path(&request.operation_id);
+    problem.links = problem.links.with("operation", operation);
     let response = StoredResponse {
         status: entry.status,
         content_type: "application/problem+json".to_owned(),
         location: None,
         body: problem.body(&request.trace_id, Some(request.key.as_str())),
     };
+
     let result = OperationResult {
         status: Status::Failed,
         error: Some(entry.name),
@@ -335,6 +207,162 @@ fn rejected(
         resource: None,
     };
     Ok((response, result))
+}
+
+/// An earlier, committed claim with its stored response.
+#[derive(Debug, Queryable)]
+pub struct ExistingClaim {
+    fingerprint: String,
+    operation_id: String,
+    error: Option<String>,
+    order_id: Option<OrderId>,
+    resource: Option<String>,
+    response_status: i32,
+    response_content_type: String,
+    response_location: Option<String>,
+    response_body: Option<String>,
+    field_digests: Option<String>,
+    /// The end of the response TTL; `None` until the operation is final.
+    replay_until: Option<Timestamp>,
+    /// The end of the key retention; `None` until the operation is final.
+    retain_until: Option<Timestamp>,
+    /// The database's time. It decides what has expired, so that all processes agree.
+    now: Timestamp,
+}
+
+/// Loads the claim that made [`try_insert`] return `None`.
+///
+/// # Errors
+/// [`DbError::ClaimStale`] if the claim is past its retention, or the cleaner has deleted it since
+/// the insert. The caller deletes what is left and tries again.
+pub fn load(db: &mut Db, request: &RequestContext) -> Result<ExistingClaim, DbError> {
+    let its_operation = operations::tenant_id
+        .eq(claims::tenant_id)
+        .and(operations::operation_id.eq(&request.operation_id));
+    let query = claims::table
+        .inner_join(operations::table.on(its_operation))
+        .filter(claims::tenant_id.eq(&request.tenant_id))
+        .filter(claims::client_id.eq(&request.client_id))
+        .filter(claims::command.eq(request.command))
+        .filter(claims::idempotency_key.eq(request.key.as_str()))
+        .select((
+            claims::fingerprint,
+            operations::operation_id,
+            operations::error,
+            operations::order_id,
+            operations::resource,
+            operations::response_status,
+            operations::response_content_type,
+            operations::response_location,
+            operations::response_body,
+            operations::field_digests,
+            operations::replay_until,
+            operations::retain_until,
+            Clock,
+        ));
+    let found: Option<ExistingClaim> = on_db!(db, conn => query.get_result(conn).optional())?;
+
+    match found {
+        Some(claim) if !claim.is_past_retention() => Ok(claim),
+        _ => Err(DbError::ClaimStale),
+    }
+}
+
+impl ExistingClaim {
+    /// Replays the stored response if the payload is the same and the TTL has not passed.
+    ///
+    /// # Errors
+    /// [`DbError::Bug`] if this version of the service cannot read the stored rows.
+    pub fn replay_or_conflict(mut self, request: &RequestContext) -> Result<Outcome, DbError> {
+        // The fingerprints come first, so that a different payload never sees the stored response.
+        let is_same_payload = request
+            .intent
+            .matches(&self.fingerprint)
+            .map_err(|error| DbError::Bug(error.to_string()))?;
+        if !is_same_payload {
+            return Ok(Outcome::Conflict(Box::new(self.conflict(request))));
+        }
+
+        // The key outlives its response, so a late retry is refused and not executed again.
+        let body = match self.response_body.take() {
+            Some(body) if !self.is_past_ttl() => body,
+            _ => return Ok(Outcome::Expired(Box::new(self.expired()))),
+        };
+
+        let Ok(status) = u16::try_from(self.response_status) else {
+            let bug = format!("invalid stored status {}", self.response_status);
+            return Err(DbError::Bug(bug));
+        };
+
+        // The TTL starts when the operation becomes final. Until then, all of it is still ahead.
+        let expires = self
+            .replay_until
+            .unwrap_or(self.now + request.retention.response_ttl);
+
+        Ok(Outcome::Replay {
+            operation_id: self.operation_id,
+            response: StoredResponse {
+                status,
+                content_type: self.response_content_type,
+                location: self.response_location,
+                body,
+            },
+            expires,
+            ttl_remaining: (expires - self.now).to_std().unwrap_or_default(),
+        })
+    }
+
+    fn is_past_ttl(&self) -> bool {
+        self.replay_until.is_some_and(|end| end <= self.now)
+    }
+
+    fn is_past_retention(&self) -> bool {
+        self.retain_until.is_some_and(|end| end <= self.now)
+    }
+
+    /// The 409 for another payload. Within the TTL, it names the fields that differ.
+    fn conflict(&self, request: &RequestContext) -> Problem {
+        let first_was_invalid = self.error.as_deref() == Some(Code::InvalidRequest.entry().name);
+        let detail = if first_was_invalid {
+            "The first request with this key was rejected as invalid. \
+             Send the corrected request with a new key."
+        } else {
+            "This key was already used with a different payload. This request was not executed."
+        };
+
+        let details = match &self.field_digests {
+            Some(stored) if !self.is_past_ttl() => {
+                difference::differences(&request.intent, stored, &self.fingerprint)
+            }
+            _ => Vec::new(),
+        };
+
+        Problem {
+            details,
+            links: self.links(),
+            ..Problem::new(Code::IdempotencyKeyConflict, detail)
+        }
+    }
+
+    /// The 409 for a retry after the TTL. It links to what the first request has created.
+    fn expired(&self) -> Problem {
+        let detail = "This request was already executed, and its stored response has passed its \
+            TTL. Nothing was executed now.";
+
+        Problem {
+            order_id: self.order_id.clone(),
+            links: self.links(),
+            ..Problem::new(Code::IdempotencyKeyExpired, detail)
+        }
+    }
+
+    fn links(&self) -> Links {
+        let links = match &self.resource {
+            Some(path) => Links::default().with("self", path),
+            None => Links::default(),
+        };
+        links.with("operation", operation_path(&self.operation_id))
+    }
 }
 
 /// Derives the operation id: 128 bits of a SHA-256 over the length-prefixed arguments. A request
@@ -346,6 +374,7 @@ pub fn operation_id(tenant_id: &TenantId, client_id: &str, command: &str, key: &
         hash.update((part.len() as u64).to_be_bytes());
         hash.update(part);
     }
+
     format!("op_{}", hex::encode(&hash.finalize()[..16]))
 }
 
@@ -363,6 +392,7 @@ pub(crate) fn lock_timeout_as_held(request: &RequestContext, error: DbError) -> 
 /// database.
 pub fn trial_write(db: &mut Db, tenant_id: &TenantId) -> Result<(), DbError> {
     const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
+
     db.trial(LOCK_TIMEOUT, |db| claim_and_release(db, tenant_id))
 }
 
@@ -380,6 +410,8 @@ pub fn claim_and_release(db: &mut Db, tenant_id: &TenantId) -> Result<(), DbErro
         operation_id: "",
     };
     insert(db, &claim)?;
-    on_db!(db, conn => diesel::delete(claims::table.find((tenant_id, "", "", &key))).execute(conn))?;
+
+    let delete = diesel::delete(claims::table.find((tenant_id, "", "", &key)));
+    on_db!(db, conn => delete.execute(conn))?;
     Ok(())
 }

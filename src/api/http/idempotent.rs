@@ -2,7 +2,8 @@
 //! headers (draft-ietf-httpapi-idempotency-key-header).
 
 use std::marker::PhantomData;
-use std::time::SystemTime;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use actix_web::body::BoxBody;
 use actix_web::dev::Payload;
@@ -20,6 +21,7 @@ use super::error::ApiError;
 use super::page::Query;
 use super::trace_id::TraceId;
 use super::{body, path, prefer};
+use crate::access::api_key::Principal;
 use crate::api::state::AppState;
 use crate::commands::{Command, CommandRequest};
 use crate::db::Timestamp;
@@ -35,12 +37,14 @@ use crate::telemetry::metrics::CommandOutcome;
 /// Extraction fails in this order: 401, 429, 406, 403, a missing or invalid key (400), a query
 /// parameter (400), 415, 413.
 pub struct Idempotent<C> {
-    caller: Caller,
-    key: IdempotencyKey,
-    request: CommandRequest,
-    /// Whether the client sent `Prefer: respond-async`.
-    respond_async: bool,
-    notes: RequestNotes,
+    /// The owner of the API key.
+    pub caller: Arc<Principal>,
+    /// The value of `Idempotency-Key`.
+    pub key: IdempotencyKey,
+    /// The body, the path parameters and the preconditions. The body is not parsed yet.
+    pub payload: CommandRequest,
+    /// Turns the outcome of the command into the response.
+    pub reply: Reply,
     command: PhantomData<C>,
 }
 
@@ -48,93 +52,132 @@ impl<C: Command> FromRequest for Idempotent<C> {
     type Error = ApiError;
     type Future = LocalBoxFuture<'static, Result<Self, ApiError>>;
 
-    fn from_request(http: &HttpRequest, payload: &mut Payload) -> Self::Future {
-        let http = http.clone();
-        let payload = payload.take();
-        Box::pin(async move {
-            let notes = RequestNotes::of(&http);
-            notes.command(C::SPEC.name);
-            let caller = Caller::authenticate(&http).await?;
-            caller.0.require(C::SPEC.scope)?;
-            let key = idempotency_key(&http)?;
-            let request = read_request(&http, payload)
-                .await
-                .map_err(|problem| with_key(problem, &key))?;
-            let respond_async = prefer::respond_async(http.headers());
-            Ok(Idempotent {
-                caller,
-                key,
-                request,
-                respond_async,
-                notes,
-                command: PhantomData,
-            })
+    fn from_request(http: &HttpRequest, body: &mut Payload) -> Self::Future {
+        Box::pin(Self::extract(http.clone(), body.take()))
+    }
+}
+
+impl<C: Command> Idempotent<C> {
+    async fn extract(http: HttpRequest, body: Payload) -> Result<Self, ApiError> {
+        // The access log names the command even if the request gets no further.
+        let notes = RequestNotes::of(&http);
+        notes.command(C::SPEC.name);
+
+        // Authentication also applies the limits on the caller's requests.
+        let Caller(caller) = Caller::authenticate(&http).await?;
+        caller.require(C::SPEC.scope)?;
+
+        let key = idempotency_key(&http)?;
+
+        // The body comes last, so that a request which fails anyway takes no memory for it.
+        let payload = read_payload(&http, body)
+            .await
+            .map_err(|problem| with_key(problem, &key))?;
+
+        let reply = Reply {
+            key: key.clone(),
+            wait: payload.wait,
+            respond_async: prefer::respond_async(http.headers()),
+            response_ttl: AppState::of(&http).config.response_ttl,
+            notes,
+        };
+        Ok(Idempotent {
+            caller,
+            key,
+            payload,
+            reply,
+            command: PhantomData,
         })
     }
 }
 
 impl<C: Command + Clone> Idempotent<C> {
-    /// Executes the command, or replays its stored response.
+    /// Executes the command or replays its stored response, and replies. The handler `create_order`
+    /// spells these steps out.
+    ///
+    /// # Errors
+    /// Those of [`Reply::with`].
+    pub async fn submit(self, app: &AppState) -> Result<CommandResponse, ApiError> {
+        let (caller, key) = (&self.caller, &self.key);
+        let outcome = app.service.submit::<C>(caller, key, self.payload).await;
+
+        self.reply.with(outcome)
+    }
+}
+
+/// What the response to a command needs to know of its request.
+pub struct Reply {
+    key: IdempotencyKey,
+    /// The client's `Prefer: wait`, after the service's own limit.
+    wait: Option<Duration>,
+    /// Whether the client sent `Prefer: respond-async`.
+    respond_async: bool,
+    response_ttl: Duration,
+    /// What the access log and the metrics will say about the request.
+    notes: RequestNotes,
+}
+
+impl Reply {
+    /// The response for the outcome of a command.
     ///
     /// # Errors
     /// Every problem that is not stored under the key, including the 409s for a conflict, an
     /// expired key and a request in progress.
-    pub async fn submit(self, app: &AppState) -> Result<CommandResponse, ApiError> {
-        let Idempotent {
-            caller,
-            key,
-            request,
-            respond_async,
-            notes,
-            ..
-        } = self;
-        let wait = request.wait;
-        let error = |problem| with_key(problem, &key);
-        let outcome = app
-            .service
-            .submit::<C>(&caller.0, &key, request)
-            .await
-            .map_err(error)?;
-        notes.outcome(label(&outcome));
+    pub fn with(self, outcome: Result<Outcome, Problem>) -> Result<CommandResponse, ApiError> {
+        let outcome = outcome.map_err(|problem| with_key(problem, &self.key))?;
+        self.notes.outcome(label(&outcome));
 
-        let mut applied = Vec::from_iter(wait.map(|wait| prefer::applied(wait).1));
+        let mut preferences = Vec::new();
+        if let Some(wait) = self.wait {
+            let (_, value) = prefer::applied(wait);
+            preferences.push(value);
+        }
+
         let mut response = match outcome {
+            // This request has executed the command.
             Outcome::First {
                 operation_id,
                 response,
                 expires,
                 ..
             } => {
-                notes.operation(operation_id);
-                stored_response(response, &key, expires, false)
+                self.notes.operation(operation_id);
+                stored_response(response, &self.key, expires, Execution::ThisRequest)
             }
+
+            // A retry gets the status and the body of the first response, byte for byte.
             Outcome::Replay {
                 operation_id,
                 response,
                 expires,
                 ttl_remaining,
             } => {
-                notes.operation(operation_id);
-                notes.replay(ttl_remaining, app.config.response_ttl);
-                stored_response(response, &key, expires, true)
+                self.notes.operation(operation_id);
+                self.notes.replay(ttl_remaining, self.response_ttl);
+                stored_response(response, &self.key, expires, Execution::EarlierRequest)
             }
-            Outcome::Conflict(problem) | Outcome::Expired(problem) => return Err(error(*problem)),
+
+            // The key is spent, on another payload or on a response that has passed its TTL.
+            Outcome::Conflict(problem) | Outcome::Expired(problem) => {
+                return Err(with_key(*problem, &self.key));
+            }
+
+            // Another request with this key was still running when the wait ended.
             Outcome::InProgress { operation_id } => {
-                notes.operation(operation_id.clone());
-                if !respond_async {
-                    // Not a 2xx: the first request may still roll back, and clients take 2xx for success.
-                    return Err(error(response::in_progress(&operation_id)));
+                self.notes.operation(operation_id.clone());
+
+                // That request may still roll back, and clients take any 2xx for success. So only a
+                // client that has asked for a 202 gets one.
+                if !self.respond_async {
+                    return Err(with_key(response::in_progress(&operation_id), &self.key));
                 }
-                applied.push("respond-async".to_owned());
-                processing(&operation_id, &key)
+
+                preferences.push("respond-async".to_owned());
+                processing(&operation_id, &self.key)
             }
         };
-        if !applied.is_empty() {
-            let value = HeaderValue::from_str(&applied.join(", ")).expect("preferences are ASCII");
-            response
-                .headers_mut()
-                .insert(HeaderName::from_static("preference-applied"), value);
-        }
+
+        add_preference_applied(&mut response, &preferences);
         Ok(CommandResponse(response))
     }
 }
@@ -159,15 +202,15 @@ fn idempotency_key(http: &HttpRequest) -> Result<IdempotencyKey, Problem> {
     IdempotencyKey::from_headers(&values)
 }
 
-async fn read_request(http: &HttpRequest, payload: Payload) -> Result<CommandRequest, Problem> {
+async fn read_payload(http: &HttpRequest, body: Payload) -> Result<CommandRequest, Problem> {
     // No command has query parameters. If `?dryRun=true` were ignored, it would create an order.
     Query::parse(http, &[]).validate()?;
 
     let config = &AppState::of(http).config;
+    let body = body::read(http, body, config.max_body, config.body_timeout).await?;
+
     Ok(CommandRequest {
-        body: body::read(http, payload, config.max_body, config.body_timeout)
-            .await?
-            .into(),
+        body: body.into(),
         parameters: path::params(http)?,
         if_match: joined_header(http, IF_MATCH),
         if_none_match: joined_header(http, IF_NONE_MATCH),
@@ -186,6 +229,7 @@ fn joined_header(http: &HttpRequest, name: HeaderName) -> Option<String> {
     (!lines.is_empty()).then(|| lines.join(", "))
 }
 
+/// An error whose response names the key, so that the client can tell which request has failed.
 fn with_key(problem: Problem, key: &IdempotencyKey) -> ApiError {
     ApiError {
         problem: Box::new(problem),
@@ -207,11 +251,19 @@ fn label(outcome: &Outcome) -> CommandOutcome {
     }
 }
 
+/// Which request has executed the command whose response is sent.
+#[derive(Clone, Copy)]
+enum Execution {
+    ThisRequest,
+    EarlierRequest,
+}
+
+/// A stored response, with the headers that say whether it is a replay and when its TTL ends.
 fn stored_response(
     stored: StoredResponse,
     key: &IdempotencyKey,
     expires: Timestamp,
-    replayed: bool,
+    execution: Execution,
 ) -> HttpResponse {
     let status = StatusCode::from_u16(stored.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut response = HttpResponse::build(status);
@@ -219,15 +271,16 @@ fn stored_response(
     if let Some(location) = stored.location {
         response.insert_header((LOCATION, location));
     }
+
+    let replayed = match execution {
+        Execution::ThisRequest => "false",
+        Execution::EarlierRequest => "true",
+    };
+    let expires = HttpDate::from(SystemTime::from(expires.and_utc()));
     response.insert_header(("Idempotency-Key", key.as_str()));
-    response.insert_header((
-        "Idempotent-Replayed",
-        if replayed { "true" } else { "false" },
-    ));
-    response.insert_header((
-        "Idempotency-Expires",
-        HttpDate::from(SystemTime::from(expires.and_utc())),
-    ));
+    response.insert_header(("Idempotent-Replayed", replayed));
+    response.insert_header(("Idempotency-Expires", expires));
+
     response.body(stored.body)
 }
 
@@ -241,4 +294,15 @@ fn processing(operation_id: &str, key: &IdempotencyKey) -> HttpResponse {
             "operationId": operation_id,
             "links": { "operation": operation_path(operation_id) },
         }))
+}
+
+/// Tells the client which of its preferences were honoured (RFC 7240, section 3).
+fn add_preference_applied(response: &mut HttpResponse, preferences: &[String]) {
+    if preferences.is_empty() {
+        return;
+    }
+
+    let name = HeaderName::from_static("preference-applied");
+    let value = HeaderValue::from_str(&preferences.join(", ")).expect("preferences are ASCII");
+    response.headers_mut().insert(name, value);
 }

@@ -7,7 +7,7 @@ use super::{
     Recorded, State, properties,
 };
 
-/// How often a call tries to make or find a claim: `MAX_ATTEMPTS` of `commands::submit`.
+/// How often a call tries to make or find a claim: `MAX_TRIES` of `commands::submit`.
 const TRIES: u8 = 3;
 
 impl Model for Protocol {
