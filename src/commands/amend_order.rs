@@ -67,15 +67,14 @@ pub(super) fn amend(
     let update = Update::new(tx.db, tenant_id, row, LedgerEvent::Amended(order))?;
     check_message_limit(tx, row)?;
 
-    let has_message = update.notify_erp(tx.db, cause(tx))?;
-
     // If the ERP rejects an export that is still open, operators find it by the order's operation.
     let mut amended = new_order(tx, &row.order_id, update.after().order());
     if outbox::has_open_export(tx.db, tenant_id, &row.order_id)? {
         amended.operation_id = &row.operation_id;
     }
     order::replace(tx.db, row, &amended)?;
-    update.save(tx.db, tx.now)?;
+
+    let has_message = update.apply(tx.db, cause(tx))?;
 
     Ok(order_output(
         row.order_id.clone(),

@@ -110,7 +110,7 @@ impl Command for CancelOrder {
                 tx.now,
             )?;
         }
-        update.save(tx.db, tx.now)?;
+        update.apply_without_notice(tx.db, tx.now)?;
         reservation::release_of_order(tx.db, &tx.request.tenant_id, &order.order_id, tx.now)?;
         let has_message =
             is_queued || (!is_shop && lifecycle::announce_cancellation(tx.db, cause(tx), &order)?);

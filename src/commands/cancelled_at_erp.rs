@@ -54,7 +54,7 @@ pub(super) fn record_cancellation(
     let tenant_id = &tx.request.tenant_id;
 
     let event = LedgerEvent::State(StateEvent::CancelledInErp);
-    Update::new(tx.db, tenant_id, &order, event)?.save(tx.db, tx.now)?;
+    Update::new(tx.db, tenant_id, &order, event)?.apply_without_notice(tx.db, tx.now)?;
     reservation::release_of_order(tx.db, tenant_id, &order.order_id, tx.now)?;
 
     let has_message = lifecycle::announce_cancellation(tx.db, cause(tx), &order)?;

@@ -59,8 +59,7 @@ impl Command for CreatePayment {
             created_at: tx.now,
         };
         payment::insert(tx.db, row)?;
-        update.save(tx.db, tx.now)?;
-        let has_message = update.notify_erp(tx.db, cause(tx))?;
+        let has_message = update.apply(tx.db, cause(tx))?;
         Ok(CommandOutput {
             status: 201,
             state: "received",

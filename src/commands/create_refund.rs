@@ -72,8 +72,7 @@ impl Command for CreateRefund {
             withdrawn_at: None,
         };
         refund::insert(tx.db, row)?;
-        update.save(tx.db, tx.now)?;
-        let has_message = update.notify_erp(tx.db, cause(tx))?;
+        let has_message = update.apply(tx.db, cause(tx))?;
         if has_message && update.erp.ships_refunded_goods {
             lifecycle::report_refunded_goods(tx.db, &tx.request.tenant_id, &order, update.after())?;
         }

@@ -116,7 +116,7 @@ impl Command for CreateShipment {
             updated_at: tx.now,
         };
         shipment::insert(tx.db, row)?;
-        update.save(tx.db, tx.now)?;
+        update.apply_without_notice(tx.db, tx.now)?;
         let message = ShopMessage::Shipped {
             fulfilment: update.after().fulfilment(),
             shipment,

@@ -44,7 +44,7 @@ impl Command for FulfilOrder {
         let order = lock_order(tx, &self.order_id)?;
         let update = Update::new(tx.db, &tx.request.tenant_id, &order, LedgerEvent::Fulfilled)?;
         check_message_limit(tx, &order)?;
-        update.save(tx.db, tx.now)?;
+        update.apply_without_notice(tx.db, tx.now)?;
         let has_message =
             lifecycle::notify_shop(tx.db, cause(tx), &order, &ShopMessage::Fulfilled)?;
         Ok(order_output(order.order_id, order.status, has_message))

@@ -102,8 +102,7 @@ fn set_hold(
         return Err(Problem::about_order(Code::NotSupportedByErp, NO_HOLDS, &order_id).into());
     }
 
-    update.save(tx.db, tx.now)?;
-    let has_message = update.notify_erp(tx.db, cause(tx))?;
+    let has_message = update.apply(tx.db, cause(tx))?;
 
     // The hold began under another connection. It must be able to end, so staff release the goods.
     if would_be_silent && order.on_hold {

@@ -119,7 +119,7 @@ impl PutOrder {
 
         if old.status == Status::Rejected {
             let has_message = rejected::reexport(tx, old, update.after())?;
-            update.save(tx.db, tx.now)?;
+            update.apply_without_notice(tx.db, tx.now)?;
             return Ok(output(self.order_id, 200, update.status(), has_message));
         }
 
@@ -135,7 +135,7 @@ impl PutOrder {
         let has_message = was_withdrawn
             && outbox::enqueue_order_again(tx.db, cause(tx), export, old, update.after())?;
 
-        update.save(tx.db, tx.now)?;
+        update.apply_without_notice(tx.db, tx.now)?;
         Ok(output(self.order_id, 200, update.status(), has_message))
     }
 

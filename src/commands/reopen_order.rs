@@ -76,11 +76,13 @@ impl Command for ReopenOrder {
         check_message_limit(tx, &row)?;
 
         let has_message = if is_exported {
-            update.notify_erp(tx.db, cause(tx))?
+            update.apply(tx.db, cause(tx))?
         } else {
-            export(tx, &row, update.after())?
+            let is_queued = export(tx, &row, update.after())?;
+            update.apply_without_notice(tx.db, tx.now)?;
+            is_queued
         };
-        update.save(tx.db, tx.now)?;
+
         let change = Change {
             reopened_version: Some(row.version),
             ..Change::default()

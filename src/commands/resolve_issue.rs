@@ -254,8 +254,7 @@ impl ResolveIssue {
         audit(tx, "answer", &order.order_id, Some(answer.label()), reason)?;
 
         let has_message = if let Some(update) = update {
-            update.save(tx.db, tx.now)?;
-            update.notify_erp(tx.db, cause(tx))?
+            update.apply(tx.db, cause(tx))?
         } else {
             review(tx.db, tenant_id, &order)?;
             false
@@ -318,8 +317,7 @@ fn follow_decision(
 
     if let Some(event) = decision::chosen_by_closing(closed, &ledger) {
         let update = Update::of_ledger(tx.db, tenant_id, order, ledger, event)?;
-        update.save(tx.db, tx.now)?;
-        return Ok(update.notify_erp(tx.db, cause(tx))?);
+        return Ok(update.apply(tx.db, cause(tx))?);
     }
 
     let balance = ledger.balance();

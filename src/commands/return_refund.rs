@@ -86,8 +86,7 @@ impl Command for ReturnRefund {
         let event = LedgerEvent::RefundReturned(self.refund_id.clone(), self.via);
         let update = Update::of_ledger(tx.db, tenant_id, &order, ledger, event)?;
         check_message_limit(tx, &order)?;
-        update.save(tx.db, tx.now)?;
-        let has_message = update.notify_erp(tx.db, cause(tx))?;
+        let has_message = update.apply(tx.db, cause(tx))?;
 
         Ok(CommandOutput {
             status: 200,

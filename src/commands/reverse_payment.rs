@@ -97,9 +97,8 @@ pub(super) fn reverse(
         created_at: tx.now,
     };
     reversals::add(tx.db, tenant_id, order, stored)?;
-    update.save(tx.db, tx.now)?;
 
-    Ok(update.notify_erp(tx.db, cause(tx))?)
+    Ok(update.apply(tx.db, cause(tx))?)
 }
 
 /// A reversal names no currency, so only its order shows how many decimals its amount may have.

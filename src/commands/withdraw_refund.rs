@@ -127,10 +127,11 @@ fn withdraw(tx: &mut Tx<'_>, order: &OrderRow, row: &RefundRow) -> Result<bool, 
     let update = Update::new(tx.db, tenant_id, order, event)?;
 
     refund::withdraw(tx.db, row, tx.now)?;
-    update.save(tx.db, tx.now)?;
-
     let erp_never_got_it = lifecycle::withdraw_unsent_refund(tx, row)?
         || lifecycle::was_never_exported(tx.db, tenant_id, order)?;
+
+    let has_message = update.apply(tx.db, cause(tx))?;
+
     let needs_staff = tx.has_erp && !update.erp.withdraws_refunds && !erp_never_got_it;
     if needs_staff {
         let shop_id = order.external_order_id.as_deref().unwrap_or_default();
@@ -139,5 +140,5 @@ fn withdraw(tx: &mut Tx<'_>, order: &OrderRow, row: &RefundRow) -> Result<bool, 
         of_erp::update(tx.db, tenant_id, order, |issues| issues.raise(issue))?;
     }
 
-    Ok(update.notify_erp(tx.db, cause(tx))?)
+    Ok(has_message)
 }

@@ -107,7 +107,7 @@ fn change_state(tx: &mut Tx<'_>, rejected: &OrderRow, event: StateEvent) -> Resu
         return Err(DbError::Bug(bug));
     };
 
-    update.save(tx.db, tx.now)
+    update.apply_without_notice(tx.db, tx.now)
 }
 
 /// Lets everything continue that has waited because the ERP did not have the order.

@@ -406,14 +406,14 @@ impl<'a> OrderOfMessage<'a> {
 
         // The operation of the message that has just ended is final, so a new message needs its
         // own.
+        let operation_id = lifecycle::new_operation_id();
+        let cause = self.cause(&operation_id);
         if update.has_message() {
-            let operation_id = lifecycle::new_operation_id();
-            let cause = self.cause(&operation_id);
             lifecycle::begin_operation(self.db, cause, &self.row.order_id, &self.row.client_id)?;
-            update.notify_erp(self.db, cause)?;
         }
 
-        update.save(self.db, self.now)
+        update.apply(self.db, cause)?;
+        Ok(())
     }
 
     /// Gives these operations a new status and error code.

@@ -1,4 +1,10 @@
-//! Applies an event to a stored order, in three steps: decide, tell the ERP, and save.
+//! Applies an event to a stored order, in three steps: decide, save, and tell the ERP.
+//!
+//! A command that changes an order does this:
+//!
+//! 1. It locks the order and calls [`Update::new`], which may reject the event.
+//! 2. It stores the content of the event: the order, payment, refund or shipment.
+//! 3. It calls [`Update::apply`].
 
 use connector::erp::{Capabilities, MessageType, Notice, RefundNotice};
 use ledger::{Ledger, LedgerEvent, LedgerRejection, OrderState, StateEvent};
@@ -16,7 +22,7 @@ use crate::outbox::{self, Cause};
 use crate::problem::{Code, Problem};
 
 /// An event that the ledger of a locked order has accepted. Nothing is written until the caller
-/// uses [`Update::notify_erp`] and [`Update::save`].
+/// uses [`Update::apply`].
 #[derive(Debug)]
 #[must_use]
 pub struct Update<'a> {
@@ -105,12 +111,32 @@ impl<'a> Update<'a> {
         self.decision.message.is_some()
     }
 
-    /// Queues the event's message to the ERP, and returns whether a message was queued.
+    /// Stores the order's new state, raises and ends its issues, and queues the event's message to
+    /// the ERP. Returns whether a message was queued.
+    ///
+    /// The content of the event must be stored already, because a new issue shows the order's total
+    /// as it is in the database.
     ///
     /// # Errors
-    /// [`DbError::Bug`] for an export or a cancellation. Their commands queue those messages
-    /// themselves, because they first have to withdraw what is still queued.
-    pub fn notify_erp(&self, db: &mut Db, cause: Cause<'_>) -> Result<bool, DbError> {
+    /// [`DbError::Bug`] for an export or a cancellation: see [`Update::apply_without_notice`].
+    pub fn apply(&self, db: &mut Db, cause: Cause<'_>) -> Result<bool, DbError> {
+        // Both steps start from the row as it was locked, and neither reads what the other writes.
+        // The message comes last, so that its insert can share a round trip with the response's.
+        self.save(db, cause.now)?;
+        self.notify_erp(db, cause)
+    }
+
+    /// Like [`Update::apply`], but queues no message. This is for two kinds of event:
+    ///
+    /// - One that has happened in the ERP, such as a shipment, or that ends a rejected export.
+    /// - An export or a cancellation. Its command queues that message itself, because it first has
+    ///   to withdraw what is still queued.
+    pub fn apply_without_notice(&self, db: &mut Db, now: Timestamp) -> Result<(), DbError> {
+        self.save(db, now)
+    }
+
+    /// Queues the event's message to the ERP, and returns whether a message was queued.
+    fn notify_erp(&self, db: &mut Db, cause: Cause<'_>) -> Result<bool, DbError> {
         let Some(message_type) = self.decision.message else {
             return Ok(false);
         };
@@ -178,9 +204,8 @@ impl<'a> Update<'a> {
         }
     }
 
-    /// Stores the order's new state, and raises and ends its issues. The caller stores the content
-    /// of the event: the order, payment, refund or shipment.
-    pub fn save(&self, db: &mut Db, now: Timestamp) -> Result<(), DbError> {
+    /// Stores the order's new state, and raises and ends its issues.
+    fn save(&self, db: &mut Db, now: Timestamp) -> Result<(), DbError> {
         let after = self.after();
         order::save_state(db, self.tenant_id, self.row, after, now)?;
 

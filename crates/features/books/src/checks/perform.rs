@@ -185,7 +185,7 @@ impl Performer<'_> {
                 let now = db.now()?;
                 let event = LedgerEvent::Returned(returns);
                 match Update::if_current(db, &tenant_id, &order, event)? {
-                    Some(update) => update.save(db, now),
+                    Some(update) => update.apply_without_notice(db, now),
                     None => Ok(()),
                 }
             })
