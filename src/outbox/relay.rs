@@ -18,11 +18,12 @@
 //! 5. **Plan.** `retry::plan` turns the result into the message's next state: waiting for
 //!    another attempt, final, or a dead letter.
 //! 6. **Record.** One transaction ([`record`]) stores the plan, updates the order and the operation
-//!    (`order::transition`), and leases the next messages, which is step 2 again.
+//!    (`orders::transition`), and leases the next messages, which is step 2 again.
 //!
 //! If a relay dies, its leases expire, and another relay continues at step 3. Dead letters and
 //! rejected orders become [issues](crate::issues), which an operator resolves.
 
+use std::slice;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -101,7 +102,15 @@ pub struct Relay {
 struct Job {
     transport: Result<AnyTransport, Failure>,
     leased: Leased,
+    /// A local time that is no later than the start of the lease.
     lease_start: Instant,
+}
+
+/// Whether a finished attempt makes room for another message.
+#[derive(Clone, Copy)]
+enum Refill {
+    UntilNoneIsDue,
+    Never,
 }
 
 impl Relay {
@@ -134,18 +143,263 @@ impl Relay {
     ///
     /// Database errors are logged and retried. They lose no message, because its lease expires.
     pub async fn run(self: Arc<Relay>, stop: impl Future<Output = ()>) {
+        // This process may have the secret that a misconfigured connection has been waiting for.
         self.resume_misconfigured().await;
+
+        // Each queue with due messages is served on its own, so a slow destination delays no other.
         let stop = stop.map(|()| self.is_stopping.store(true, Ordering::Relaxed));
         let pause = async || self.pause().await;
         let due = async || self.pool.run(due::queues).await;
         let serve = async |queue: Queue| self.serve(&queue).await;
+        let deliveries =
+            background::keyed_until(stop, "relay", pause, due, Queue::to_string, serve);
+
+        let clamp = async || self.clamp_due_times().await;
+        let clock_checks = background::every("relay clock check", CLAMP_INTERVAL, clamp);
+
         tokio::select! {
-            () = background::keyed_until(stop, "relay", pause, due, Queue::to_string, serve) => {}
-            () = background::every("relay clock check", CLAMP_INTERVAL, async || self.clamp_due_times().await) => {}
+            () = deliveries => {}
+            () = clock_checks => {}
         }
+
         // During a rolling deploy of a new secret, this process may have failed last, with the old
         // one.
         self.resume_misconfigured().await;
+    }
+
+    /// Delivers the messages of one queue until none is due.
+    pub async fn serve(self: &Arc<Relay>, queue: &Queue) -> Result<(), DbError> {
+        let jobs = self.lease_due(queue).await?;
+        self.drive(queue, jobs, Refill::UntilNoneIsDue).await;
+        Ok(())
+    }
+
+    /// Leases the due messages of a queue that has no attempts to record.
+    async fn lease_due(&self, queue: &Queue) -> Result<Vec<Job>, DbError> {
+        self.tick(queue, &[], Mode::RecordAndLease(self.leasing))
+            .await
+    }
+
+    /// Attempts `jobs` concurrently, and records each as it finishes, so a slow one delays only
+    /// itself. Returns when nothing is left to attempt or to record.
+    async fn drive(self: &Arc<Relay>, queue: &Queue, mut jobs: Vec<Job>, refill: Refill) {
+        let mut in_flight = JoinSet::new();
+        let mut unrecorded = JoinSet::new();
+
+        loop {
+            for job in jobs {
+                in_flight.spawn(Arc::clone(self).attempt(job));
+            }
+            if in_flight.is_empty() && unrecorded.is_empty() {
+                return;
+            }
+
+            // Even while no attempt finishes, new messages may become due and fill the free slots.
+            let finished = tokio::select! {
+                Some(first) = in_flight.join_next() => collect_batch(first, &mut in_flight).await,
+                Some(_) = unrecorded.join_next() => Vec::new(),
+                () = sleep(self.poll_interval) => Vec::new(),
+            };
+
+            let mode = match refill {
+                Refill::UntilNoneIsDue => Mode::RecordAndLease(LeasePolicy {
+                    // An expired lease may be our own, with a result that is still to be recorded.
+                    takes_over: unrecorded.is_empty(),
+                    ..self.leasing
+                }),
+                Refill::Never => Mode::Record,
+            };
+
+            jobs = match self.tick(queue, &finished, mode).await {
+                Ok(jobs) => jobs,
+                Err(error) => {
+                    log_failed_tick(queue, &error);
+
+                    // The requests have been made, so only their recording is repeated.
+                    for attempt in finished {
+                        unrecorded.spawn(Arc::clone(self).retry_record(queue.clone(), attempt));
+                    }
+                    Vec::new()
+                }
+            };
+        }
+    }
+
+    /// Records `finished` and leases the next messages, in one transaction.
+    ///
+    /// If the response to COMMIT is lost, the new leases are not used. They expire like those of a
+    /// crashed relay.
+    async fn tick(
+        &self,
+        queue: &Queue,
+        finished: &[FinishedAttempt],
+        mode: Mode,
+    ) -> Result<Vec<Job>, DbError> {
+        // A relay that is stopping still records, but leases nothing more.
+        let mode = match mode {
+            Mode::RecordAndLease(_) if self.is_stopping() => Mode::Record,
+            mode => mode,
+        };
+        if finished.is_empty() && !matches!(mode, Mode::RecordAndLease(_)) {
+            return Ok(Vec::new());
+        }
+
+        let (lease_start, committed) = self.commit(queue.clone(), finished.to_vec(), mode).await?;
+
+        for message_id in committed.lost {
+            self.metrics.count_lost_lease();
+            log::warn!(message_id:%; "an attempt lost its lease before it was recorded");
+        }
+
+        let (connection, leased) = match committed.leased {
+            Some((connection, leased)) if !leased.is_empty() => (connection, leased),
+            _ => return Ok(Vec::new()),
+        };
+
+        // Shutdown may have begun during the transaction.
+        if self.is_stopping() {
+            self.release(queue, leased).await;
+            return Ok(Vec::new());
+        }
+
+        let transport = self.destinations.open(&connection);
+        let jobs = leased.into_iter().map(|leased| Job {
+            transport: transport.clone(),
+            leased,
+            lease_start,
+        });
+        Ok(jobs.collect())
+    }
+
+    /// Runs the transaction of a tick. Also returns the [`Job::lease_start`] of the new leases.
+    async fn commit(
+        &self,
+        queue: Queue,
+        finished: Vec<FinishedAttempt>,
+        mode: Mode,
+    ) -> Result<(Instant, Committed), DbError> {
+        let policy = self.policy;
+
+        let transaction = move |db: &mut Db| {
+            // Read before the database's clock, so the lease never ends later here than there.
+            let lease_start = Instant::now();
+
+            let committed = match mode {
+                Mode::RecordAndLease(leasing) if finished.is_empty() => Committed {
+                    lost: Vec::new(),
+                    leased: lease::lease(db, &queue, leasing)?,
+                },
+                _ => record::commit_attempts(db, &queue, &finished, &policy, mode)?,
+            };
+            Ok((lease_start, committed))
+        };
+
+        self.pool.run(transaction).await
+    }
+
+    /// Makes one attempt to deliver a leased message. It holds no database connection.
+    async fn attempt(self: Arc<Relay>, job: Job) -> FinishedAttempt {
+        let leased = job.leased;
+        if leased.reclaimed {
+            self.metrics.count_reclaimed();
+        }
+
+        let mut span = attempt_span(&leased);
+
+        let report = match (self.reason_to_ask_operator(&leased), job.transport) {
+            (Some(reason), _) => Report::still_unknown(reason, Next::Operator),
+
+            // The connection is misconfigured, so nothing is sent.
+            (None, Err(failure)) => Report::new(Err(failure), Uncertainty::Unchanged),
+
+            (None, Ok(transport)) => {
+                let parent = span
+                    .traceparent()
+                    .unwrap_or_else(|| trace::unrecorded_parent(&leased.trace_id));
+                let abort = self.aborted();
+                let delivery = transport.deliver(&leased, &self.policy, job.lease_start, abort);
+
+                traceparent::scope(Some(parent), delivery).await
+            }
+        };
+
+        let attempt = FinishedAttempt { leased, report };
+        self.observe(&attempt, &mut span);
+        attempt
+    }
+
+    /// Why a message must be neither looked up nor sent, if only an operator can go on.
+    fn reason_to_ask_operator(&self, leased: &Leased) -> Option<&'static str> {
+        // A message that keeps killing its relay has a retry budget like any other.
+        let is_out_of_budget = leased.counted_attempts.unsigned_abs() >= self.policy.retry.attempts;
+        if leased.reclaimed && is_out_of_budget {
+            return Some("the relay stopped repeatedly while sending this message");
+        }
+
+        // A lookup at the new address cannot find what has arrived at the old one.
+        if leased.destination_changed {
+            return Some(
+                "it may have arrived at the address that was connected before; look there first",
+            );
+        }
+
+        None
+    }
+
+    /// Puts the outcome of an attempt into the metrics, its span and the log.
+    fn observe(&self, FinishedAttempt { leased, report }: &FinishedAttempt, span: &mut Span) {
+        let name = Outcome::of(&report.result).as_str();
+        self.metrics.count_attempt(leased.kind.as_str(), name);
+
+        span.set("orders.outcome", name);
+        if report.result.is_err() {
+            span.fail(name);
+        }
+
+        log::info!(
+            target: "order_service::delivery",
+            trace_id:% = leased.trace_id,
+            tenant:% = leased.tenant_id,
+            operation:% = leased.operation_id,
+            order:% = leased.order_id,
+            message_id:% = leased.message_id,
+            kind = leased.kind.as_str(),
+            attempt = leased.number,
+            outcome = name,
+            detail:% = outcome::detail(&report.result);
+            "delivery attempt"
+        );
+    }
+
+    /// Records one attempt on its own after its batch failed, because another one may be the cause.
+    ///
+    /// Giving up turns a known outcome into an unknown one, so this keeps trying and renews the
+    /// lease. Repeating a commit that did succeed is harmless: the token no longer matches.
+    async fn retry_record(self: Arc<Relay>, queue: Queue, attempt: FinishedAttempt) {
+        let message_id = &attempt.leased.message_id;
+        let length = self.policy.lease;
+        let mut tries_left = self.max_delay().as_millis() / RECORD_RETRY_DELAY.as_millis();
+
+        loop {
+            // Whatever makes the renewal fail also fails the tick, which reports it.
+            let leased = attempt.leased.clone();
+            let renew = move |db: &mut Db| lease::renew(db, &leased, length);
+            let _ = self.pool.run(renew).await;
+
+            let finished = slice::from_ref(&attempt);
+            let Err(error) = self.tick(&queue, finished, Mode::Retry).await else {
+                return;
+            };
+
+            if !should_retry(&error, &mut tries_left) {
+                log::error!(
+                    message_id:%, error:%;
+                    "cannot record an attempt; its lease will expire"
+                );
+                return;
+            }
+            sleep(RECORD_RETRY_DELAY).await;
+        }
     }
 
     /// Ends the attempts in flight as if their connections had broken, so that they are recorded
@@ -156,32 +410,25 @@ impl Relay {
         self.is_aborted.send_replace(true);
     }
 
-    /// Delivers the messages of one queue until none is due.
-    pub async fn serve(self: &Arc<Relay>, queue: &Queue) -> Result<(), DbError> {
-        let jobs = self
-            .tick(queue, &[], Mode::RecordAndLease(self.leasing))
-            .await?;
-        self.drive(queue, jobs, true).await;
-        Ok(())
+    /// Resolves once [`Relay::abort_attempts`] has been called.
+    async fn aborted(&self) {
+        let mut is_aborted = self.is_aborted.subscribe();
+        drop(is_aborted.wait_for(|is_aborted| *is_aborted).await);
     }
 
-    /// Like [`Relay::serve`] for every due queue, but leases only once, so that a test can advance
-    /// step by step. Returns the number of attempts.
-    pub async fn run_once(self: &Arc<Relay>) -> Result<usize, DbError> {
-        let queues = self.pool.run(due::queues).await?;
-        let ticks = queues
-            .iter()
-            .map(|queue| self.tick(queue, &[], Mode::RecordAndLease(self.leasing)));
-        let leased = join_all(ticks).await.into_iter().zip(&queues);
-        let rounds = leased.map(async |(jobs, queue)| {
-            let jobs = jobs
-                .inspect_err(|error| log_failed_tick(queue, error))
-                .unwrap_or_default();
-            let attempts = jobs.len();
-            self.drive(queue, jobs, false).await;
-            attempts
-        });
-        Ok(join_all(rounds).await.into_iter().sum())
+    fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::Relaxed)
+    }
+
+    /// Releases messages that were leased while shutdown began. Shutdown might abort their
+    /// attempts, and leave unknown outcomes.
+    async fn release(&self, queue: &Queue, unsent: Vec<Leased>) {
+        let tenant_id = queue.tenant_id.clone();
+        let release = move |db: &mut Db| record::release(db, &tenant_id, &unsent);
+
+        if let Err(error) = self.pool.run(release).await {
+            log::warn!(queue:%, error:%; "cannot release unsent leases; they will expire");
+        }
     }
 
     /// Resets due times that lie further ahead than the settings allow.
@@ -192,8 +439,12 @@ impl Relay {
             .pool
             .run(move |db| due::clamp(db, max_delay, lease))
             .await?;
+
         if messages > 0 {
-            log::warn!(messages; "reset due times that were too far ahead; the database clock may have been wrong");
+            log::warn!(
+                messages;
+                "reset due times that were too far ahead; the database clock may have been wrong"
+            );
         }
         Ok(())
     }
@@ -225,196 +476,22 @@ impl Relay {
         }
     }
 
-    /// Attempts `jobs` concurrently, and records each as it finishes, so a slow one delays only
-    /// itself. With `refill`, free slots are filled with due messages until none is left.
-    async fn drive(self: &Arc<Relay>, queue: &Queue, mut jobs: Vec<Job>, refill: bool) {
-        let mut in_flight = JoinSet::new();
-        let mut unrecorded = JoinSet::new();
-        loop {
-            for job in jobs {
-                in_flight.spawn(Arc::clone(self).attempt(job));
-            }
-            if in_flight.is_empty() && unrecorded.is_empty() {
-                return;
-            }
-            let finished = tokio::select! {
-                Some(first) = in_flight.join_next() => collect_batch(first, &mut in_flight).await,
-                Some(_) = unrecorded.join_next() => Vec::new(),
-                () = sleep(self.poll_interval) => Vec::new(),
-            };
-            // An expired lease may be our own, with a result that is still to be recorded.
-            let leasing = LeasePolicy {
-                takes_over: unrecorded.is_empty(),
-                ..self.leasing
-            };
-            let mode = if refill {
-                Mode::RecordAndLease(leasing)
-            } else {
-                Mode::Record
-            };
-            jobs = self
-                .tick(queue, &finished, mode)
-                .await
-                .unwrap_or_else(|error| {
-                    log_failed_tick(queue, &error);
-                    for attempt in finished {
-                        unrecorded.spawn(Arc::clone(self).retry_record(queue.clone(), attempt));
-                    }
-                    Vec::new()
-                });
-        }
-    }
+    /// Like [`Relay::serve`] for every due queue, but leases only once, so that a test can advance
+    /// step by step. Returns the number of attempts.
+    pub async fn run_once(self: &Arc<Relay>) -> Result<usize, DbError> {
+        let queues = self.pool.run(due::queues).await?;
+        let leased = join_all(queues.iter().map(|queue| self.lease_due(queue))).await;
 
-    /// Records `finished` and leases the next messages, in one transaction.
-    ///
-    /// If the response to COMMIT is lost, the new leases are not used. They expire like those of a
-    /// crashed relay.
-    async fn tick(
-        &self,
-        queue: &Queue,
-        finished: &[FinishedAttempt],
-        mode: Mode,
-    ) -> Result<Vec<Job>, DbError> {
-        let mode = match mode {
-            Mode::RecordAndLease(_) if self.is_stopping.load(Ordering::Relaxed) => Mode::Record,
-            mode => mode,
-        };
-        if finished.is_empty() && !matches!(mode, Mode::RecordAndLease(_)) {
-            return Ok(Vec::new());
-        }
-        let target = queue.clone();
-        let finished = finished.to_vec();
-        let policy = self.policy;
-        let transaction = move |db: &mut Db| {
-            // Read before the database's clock, so the lease never ends later here than there.
-            let lease_start = Instant::now();
-            let committed = match mode {
-                Mode::RecordAndLease(leasing) if finished.is_empty() => Committed {
-                    lost: Vec::new(),
-                    leased: lease::lease(db, &target, leasing)?,
-                },
-                _ => record::commit_attempts(db, &target, &finished, &policy, mode)?,
-            };
-            Ok((lease_start, committed))
-        };
-        let (lease_start, Committed { lost, leased }) = self.pool.run(transaction).await?;
-        for message_id in lost {
-            self.metrics.count_lost_lease();
-            log::warn!(message_id:%; "an attempt lost its lease before it was recorded");
-        }
-        let Some((connection, leased)) = leased.filter(|(_, leased)| !leased.is_empty()) else {
-            return Ok(Vec::new());
-        };
-        if self.is_stopping.load(Ordering::Relaxed) {
-            self.release(queue, leased).await;
-            return Ok(Vec::new());
-        }
-        let transport = self.destinations.open(&connection);
-        Ok(leased
-            .into_iter()
-            .map(|leased| Job {
-                transport: transport.clone(),
-                leased,
-                lease_start,
-            })
-            .collect())
-    }
+        let rounds = leased.into_iter().zip(&queues).map(async |(jobs, queue)| {
+            let jobs = jobs
+                .inspect_err(|error| log_failed_tick(queue, error))
+                .unwrap_or_default();
+            let attempts = jobs.len();
 
-    /// Releases messages that were leased while shutdown began. Shutdown might abort their
-    /// attempts, and leave unknown outcomes.
-    async fn release(&self, queue: &Queue, unsent: Vec<Leased>) {
-        let tenant_id = queue.tenant_id.clone();
-        if let Err(error) = self
-            .pool
-            .run(move |db| record::release(db, &tenant_id, &unsent))
-            .await
-        {
-            log::warn!(queue:%, error:%; "cannot release unsent leases; they will expire");
-        }
-    }
-
-    /// Records one attempt on its own after its batch failed, because another one may be the cause.
-    ///
-    /// Giving up turns a known outcome into an unknown one, so this keeps trying and renews the
-    /// lease. Repeating a commit that did succeed is harmless: the token no longer matches.
-    async fn retry_record(self: Arc<Relay>, queue: Queue, attempt: FinishedAttempt) {
-        let message_id = &attempt.leased.message_id;
-        let length = self.policy.lease;
-        let mut tries_left = self.max_delay().as_millis() / RECORD_RETRY_DELAY.as_millis();
-        loop {
-            let leased = attempt.leased.clone();
-            // Whatever makes this fail also fails the next statement, which reports it.
-            let _ = self
-                .pool
-                .run(move |db| lease::renew(db, &leased, length))
-                .await;
-            let Err(error) = self
-                .tick(&queue, std::slice::from_ref(&attempt), Mode::Retry)
-                .await
-            else {
-                return;
-            };
-            if !should_retry(&error, &mut tries_left) {
-                return log::error!(message_id:%, error:%; "cannot record an attempt; its lease will expire");
-            }
-            sleep(RECORD_RETRY_DELAY).await;
-        }
-    }
-
-    async fn attempt(
-        self: Arc<Relay>,
-        Job {
-            transport,
-            leased,
-            lease_start,
-        }: Job,
-    ) -> FinishedAttempt {
-        if leased.reclaimed {
-            self.metrics.count_reclaimed();
-        }
-        let mut span = attempt_span(&leased);
-        let mut is_aborted = self.is_aborted.subscribe();
-        let abort = async move { drop(is_aborted.wait_for(|is_aborted| *is_aborted).await) };
-        let report = match transport {
-            // A message that keeps killing its relay has a retry budget like any other.
-            _ if leased.reclaimed
-                && leased.counted_attempts.unsigned_abs() >= self.policy.retry.attempts =>
-            {
-                Report::still_unknown(
-                    "the relay stopped repeatedly while sending this message",
-                    Next::Operator,
-                )
-            }
-            _ if leased.destination_changed => {
-                let detail = "it may have arrived at the address that was connected before; look there first";
-                Report::still_unknown(detail, Next::Operator)
-            }
-            Ok(transport) => {
-                let parent = span
-                    .traceparent()
-                    .unwrap_or_else(|| trace::unrecorded_parent(&leased.trace_id));
-                traceparent::scope(
-                    Some(parent),
-                    transport.deliver(&leased, &self.policy, lease_start, abort),
-                )
-                .await
-            }
-            Err(failure) => Report::new(Err(failure), Uncertainty::Unchanged),
-        };
-        let name = Outcome::of(&report.result).as_str();
-        self.metrics.count_attempt(leased.kind.as_str(), name);
-        span.set("orders.outcome", name);
-        if report.result.is_err() {
-            span.fail(name);
-        }
-        log::info!(
-            target: "order_service::delivery",
-            trace_id:% = leased.trace_id, tenant:% = leased.tenant_id, operation:% = leased.operation_id,
-            order:% = leased.order_id, message_id:% = leased.message_id, kind = leased.kind.as_str(),
-            attempt = leased.number, outcome = name, detail:% = outcome::detail(&report.result);
-            "delivery attempt"
-        );
-        FinishedAttempt { leased, report }
+            self.drive(queue, jobs, Refill::Never).await;
+            attempts
+        });
+        Ok(join_all(rounds).await.into_iter().sum())
     }
 }
 
@@ -445,15 +522,18 @@ async fn collect_batch(
 ) -> Vec<FinishedAttempt> {
     let mut batch = Vec::new();
     let mut next = Some(first);
+
     while let Some(joined) = next {
         match joined {
             Ok(attempt) => batch.push(attempt),
             Err(error) => log::error!(error:%; "an attempt panicked; its lease will expire"),
         }
+
         next = timeout(BATCH_WINDOW, in_flight.join_next())
             .await
             .unwrap_or(None);
     }
+
     batch
 }
 
@@ -463,6 +543,7 @@ fn should_retry(error: &DbError, tries_left: &mut u128) -> bool {
     if error.is_disk_full() || matches!(error, DbError::Unreachable(_)) {
         return true;
     }
+
     *tries_left = tries_left.saturating_sub(1);
     *tries_left > 0 && !matches!(error, DbError::Bug(_))
 }

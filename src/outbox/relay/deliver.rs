@@ -89,6 +89,7 @@ pub(super) async fn deliver<T: Transport>(
         Ok(message) => message,
         Err(failure) => return Report::failed(failure),
     };
+
     let verification = transport.verification(&message);
     let attempt = Attempt {
         transport,
@@ -98,12 +99,14 @@ pub(super) async fn deliver<T: Transport>(
         policy,
         lease_start,
     };
+
     Report {
         is_only_evidence: verification == Verification::Manual,
         ..attempt.run(abort).await
     }
 }
 
+/// One try to deliver one message.
 struct Attempt<'a, T: Transport> {
     transport: &'a T,
     message: T::Message,
@@ -115,85 +118,59 @@ struct Attempt<'a, T: Transport> {
 
 impl<T: Transport> Attempt<'_, T> {
     async fn run(&self, abort: impl Future<Output = ()>) -> Report {
-        let not_sent =
-            || Failure::NotDelivered("the service stopped before it was sent".to_owned());
         let mut abort = pin!(abort);
-        tokio::select! {
+
+        // A health check changes nothing, so an abort during it leaves no unknown outcome.
+        let health = tokio::select! {
             biased;
-            health = self.check_health() => if let Err(failure) = health {
-                return Report { has_stalled: self.has_stalled(&failure), ..Report::failed(failure) };
-            },
-            () = &mut abort => return Report::failed(not_sent()),
+            health = self.check_health() => health,
+            () = &mut abort => return stopped_before_sending(),
+        };
+        if let Err(failure) = health {
+            return Report {
+                has_stalled: self.has_stalled(&failure),
+                ..Report::failed(failure)
+            };
         }
+
         tokio::select! {
             biased;
             report = self.verify_and_send() => report,
-            () = abort => Report::failed(if self.transport.may_have_sent(&self.message) {
-                Failure::Unknown("the service stopped before the response arrived".to_owned())
-            } else {
-                not_sent()
-            }),
+            () = abort => self.aborted(),
         }
     }
 
-    /// Checks that the destination is up, in the cases where losing the response to the message
-    /// itself would be expensive.
-    async fn check_health(&self) -> Result<(), Failure> {
-        let Leased {
-            is_probe,
-            unknown_since,
-            resend_requested,
-            ..
-        } = *self.leased;
-        let is_needed = match self.verification {
-            // The destination is probably still down, and a lost response would need an operator.
-            Verification::Manual => is_probe && (unknown_since.is_none() || resend_requested),
-            Verification::LookupIfListed => is_probe && unknown_since.is_none(),
-            // Another lost response could not tell an outage from a poison message, and would
-            // use up the retry budget.
-            Verification::Resend | Verification::ResendState => unknown_since.is_some(),
-            Verification::LookupThenSend | Verification::LookupAndWait => false,
-        };
-        if !is_needed || !self.transport.can_check_health() {
-            return Ok(());
-        }
-        match self
-            .transport
-            .lookup(&self.message, self.deadline())
-            .await
-            .map_err(nothing_changed)
-        {
-            Err(failure) if failure.kind() == FailureKind::NotSent => Err(failure),
-            _ => Ok(()),
-        }
-    }
-
+    /// Sends the message, unless an earlier request may have delivered it.
     async fn verify_and_send(&self) -> Report {
+        // There is a settle window only if an earlier request may have arrived.
         let window_end = self.settle_window_end();
         if let Some(window_end) = window_end
             && let ControlFlow::Break(report) = self.verify(window_end).await
         {
             return report;
         }
+
+        // A request must end before its lease does, when another relay may take the message over.
         if Instant::now() + self.policy.timeout > self.lease_end() {
-            let detail = "the lease was nearly over before anything was sent; if this repeats, raise ORDERS_LEASE";
+            let detail = "the lease was nearly over before anything was sent; \
+                if this repeats, raise ORDERS_LEASE";
             return Report::failed(Failure::NotDelivered(detail.to_owned()));
         }
+
         // A lookup that found nothing does not clear an unknown outcome: the first request may
         // still commit, or a proxy may have said "not found". Only the response to this request
         // does.
         let deadline = self.deadline();
-        let report = match self.transport.send(&self.message, deadline).await {
+        let mut report = match self.transport.send(&self.message, deadline).await {
             Ok(receipt) => self.advance(receipt, deadline).await,
-            Err(failure) => {
+            Err(failure) => Report {
                 // A destination that has just responded to a lookup is not frozen.
-                let has_stalled = window_end.is_none() && self.has_stalled(&failure);
-                Report {
-                    has_stalled,
-                    ..Report::failed(failure)
-                }
-            }
+                has_stalled: window_end.is_none() && self.has_stalled(&failure),
+                ..Report::failed(failure)
+            },
         };
+
+        // The destination may have rejected this request because it has accepted the earlier one.
         if let (Err(failure), Some(window_end)) = (&report.result, window_end)
             && failure.kind() == FailureKind::Rejected
         {
@@ -201,111 +178,88 @@ impl<T: Transport> Attempt<'_, T> {
                 .distrust_rejection(&failure.to_string(), window_end)
                 .unwrap_or(report);
         }
-        if self.verification == Verification::Manual
-            && matches!(report.result, Err(Failure::Unknown(_)))
-        {
-            return Report {
-                next: Next::Operator,
-                ..report
-            };
+
+        // No later attempt could find out what has become of this request.
+        let is_unknown = matches!(report.result, Err(Failure::Unknown(_)));
+        if is_unknown && self.verification == Verification::Manual {
+            report.next = Next::Operator;
         }
+
         report
-    }
-
-    /// The time after which no earlier request is expected to arrive. `None` if there was none.
-    fn settle_window_end(&self) -> Option<Timestamp> {
-        let leased = self.leased;
-        let start = match leased.unknown_since {
-            // Until it has responded to a lookup, the destination may be frozen with our request.
-            Some(_) if self.verification.waits_for_settle_window() => {
-                leased.not_found_since.unwrap_or(leased.leased_at)
-            }
-            Some(since) => since,
-            None => return self.is_after_restore().then_some(leased.leased_at),
-        };
-        Some(leased.settle_window_end(start, self.policy.settle_window))
-    }
-
-    /// Whether even a new message needs a lookup. For one response TTL after a restore, shops may
-    /// resend lost orders that the ERP already has.
-    fn is_after_restore(&self) -> bool {
-        let Leased {
-            restored_at,
-            leased_at,
-            ..
-        } = *self.leased;
-        matches!(
-            self.verification,
-            Verification::LookupThenSend | Verification::LookupAndWait
-        ) && restored_at.is_some_and(|at| leased_at < at + self.policy.retention.response_ttl)
     }
 
     /// Checks whether an earlier attempt arrived. Continues if it is safe to send.
     async fn verify(&self, window_end: Timestamp) -> ControlFlow<Report> {
         match self.verification {
-            Verification::Resend | Verification::ResendState => return ControlFlow::Continue(()),
-            Verification::Manual if self.leased.resend_requested => {
-                return ControlFlow::Continue(());
-            }
-            Verification::Manual => {
-                let detail = "only an operator can find out whether it arrived";
-                return ControlFlow::Break(Report::still_unknown(detail, Next::Operator));
-            }
+            // The destination recognises a message that it already has.
+            Verification::Resend | Verification::ResendState => ControlFlow::Continue(()),
+
             Verification::LookupThenSend
             | Verification::LookupAndWait
-            | Verification::LookupIfListed => {}
+            | Verification::LookupIfListed => self.look_up(window_end).await,
+
+            Verification::Manual if self.leased.resend_requested => ControlFlow::Continue(()),
+            Verification::Manual => {
+                let detail = "only an operator can find out whether it arrived";
+                ControlFlow::Break(Report::still_unknown(detail, Next::Operator))
+            }
         }
-        ControlFlow::Break(
-            match self.transport.lookup(&self.message, self.deadline()).await {
-                Ok(Some(found)) => {
-                    self.advance(
-                        Receipt {
-                            before: true,
-                            ..found
-                        },
-                        self.deadline(),
-                    )
-                    .await
-                }
-                Ok(None)
-                    if self.verification == Verification::LookupThenSend
-                        || window_end <= self.leased.leased_at =>
-                {
-                    return ControlFlow::Continue(());
-                }
-                Ok(None) => Report::still_unknown(
-                    "not found yet, but the request may still be in progress",
-                    Next::LookupAgain,
-                ),
-                // Restarting the window would meet another stale response at its end, forever.
-                Err(stale @ Failure::StaleLookup) => {
-                    Report::still_unknown(stale.to_string(), Next::Backoff)
-                }
-                Err(Failure::NotListed) if self.leased.resend_requested => {
-                    return ControlFlow::Continue(());
-                }
-                Err(not_listed @ Failure::NotListed) => {
-                    Report::still_unknown(not_listed.to_string(), Next::Operator)
-                }
-                Err(failure) => self.lookup_failed(failure),
-            },
-        )
+    }
+
+    /// Asks the destination whether it has the message. Continues if it is safe to send.
+    async fn look_up(&self, window_end: Timestamp) -> ControlFlow<Report> {
+        let may_send_if_absent = self.verification == Verification::LookupThenSend
+            || window_end <= self.leased.leased_at;
+
+        let report = match self.transport.lookup(&self.message, self.deadline()).await {
+            Ok(Some(found)) => {
+                let receipt = Receipt {
+                    before: true,
+                    ..found
+                };
+                self.advance(receipt, self.deadline()).await
+            }
+
+            Ok(None) if may_send_if_absent => return ControlFlow::Continue(()),
+            Ok(None) => {
+                let detail = "not found yet, but the request may still be in progress";
+                Report::still_unknown(detail, Next::LookupAgain)
+            }
+
+            // Restarting the window would meet another stale response at its end, forever.
+            Err(stale @ Failure::StaleLookup) => {
+                Report::still_unknown(stale.to_string(), Next::Backoff)
+            }
+
+            // The destination cannot tell, so an operator decides.
+            Err(Failure::NotListed) if self.leased.resend_requested => {
+                return ControlFlow::Continue(());
+            }
+            Err(not_listed @ Failure::NotListed) => {
+                Report::still_unknown(not_listed.to_string(), Next::Operator)
+            }
+
+            Err(failure) => self.lookup_failed(failure),
+        };
+
+        ControlFlow::Break(report)
     }
 
     /// A failed lookup restarts the settle window, because a load balancer may send any response on
     /// behalf of a frozen ERP.
     fn lookup_failed(&self, failure: Failure) -> Report {
         let has_stalled = self.has_stalled(&failure);
-        let uncertainty = self
-            .leased
-            .unknown_since
-            .map_or(Uncertainty::Unchanged, |_| Uncertainty::Raised);
-        // The lookup was rejected, not the message.
-        let failure = if let Failure::Rejected(detail) = failure {
-            Failure::Unknown(detail)
-        } else {
-            failure
+        let uncertainty = match self.leased.unknown_since {
+            Some(_) => Uncertainty::Raised,
+            None => Uncertainty::Unchanged,
         };
+
+        // The lookup was rejected, not the message.
+        let failure = match failure {
+            Failure::Rejected(detail) => Failure::Unknown(detail),
+            other => other,
+        };
+
         Report {
             has_stalled,
             ..Report::new(Err(failure), uncertainty)
@@ -315,32 +269,35 @@ impl<T: Transport> Attempt<'_, T> {
     /// Moves the document to its target state, such as confirmed. If that fails, the next attempt
     /// finds the document, sends nothing, and repeats only this step.
     async fn advance(&self, receipt: Receipt, deadline: Instant) -> Report {
-        match self.transport.advance(&self.message, deadline).await {
-            Ok(number) => {
-                let reference = number.or(receipt.erp_reference);
-                let erp_reference =
-                    reference.map(|reference| reference.chars().take(MAX_REFERENCE).collect());
-                Report::new(
-                    Ok(Receipt {
-                        erp_reference,
-                        ..receipt
-                    }),
-                    Uncertainty::Resolved,
-                )
-            }
-            Err(failure) => {
-                let may_repeat_effect = failure.kind() == FailureKind::Unknown
-                    && self.verification == Verification::LookupAndWait;
-                let next = if may_repeat_effect {
-                    Next::SlowBackoff
-                } else {
-                    Next::Backoff
-                };
-                Report {
-                    next,
-                    ..Report::new(Err(failure), Uncertainty::Raised)
-                }
-            }
+        let number = match self.transport.advance(&self.message, deadline).await {
+            Ok(number) => number,
+            Err(failure) => return self.advance_failed(failure),
+        };
+
+        let erp_reference = number
+            .or(receipt.erp_reference)
+            .map(|reference| reference.chars().take(MAX_REFERENCE).collect());
+        let receipt = Receipt {
+            erp_reference,
+            ..receipt
+        };
+
+        Report::new(Ok(receipt), Uncertainty::Resolved)
+    }
+
+    /// The document exists, so the next attempt must look it up, whatever the failure is.
+    fn advance_failed(&self, failure: Failure) -> Report {
+        let may_repeat_effect = failure.kind() == FailureKind::Unknown
+            && self.verification == Verification::LookupAndWait;
+        let next = if may_repeat_effect {
+            Next::SlowBackoff
+        } else {
+            Next::Backoff
+        };
+
+        Report {
+            next,
+            ..Report::new(Err(failure), Uncertainty::Raised)
         }
     }
 
@@ -359,10 +316,83 @@ impl<T: Transport> Attempt<'_, T> {
                 Next::Operator
             }
         };
-        Some(Report::still_unknown(
-            format!("rejected, but an earlier request may have been accepted: {detail}"),
-            next,
-        ))
+
+        let detail = format!("rejected, but an earlier request may have been accepted: {detail}");
+        Some(Report::still_unknown(detail, next))
+    }
+
+    /// Checks that the destination is up, in the cases where losing the response to the message
+    /// itself would be expensive.
+    async fn check_health(&self) -> Result<(), Failure> {
+        if !self.needs_health_check() || !self.transport.can_check_health() {
+            return Ok(());
+        }
+
+        let lookup = self.transport.lookup(&self.message, self.deadline()).await;
+        match lookup.map_err(nothing_changed) {
+            Err(failure) if failure.kind() == FailureKind::NotSent => Err(failure),
+            _ => Ok(()),
+        }
+    }
+
+    fn needs_health_check(&self) -> bool {
+        let leased = self.leased;
+        let is_unknown = leased.unknown_since.is_some();
+
+        match self.verification {
+            // The destination is probably still down, and a lost response would need an operator.
+            Verification::Manual => leased.is_probe && (!is_unknown || leased.resend_requested),
+            Verification::LookupIfListed => leased.is_probe && !is_unknown,
+
+            // Another lost response could not tell an outage from a poison message, and would
+            // use up the retry budget.
+            Verification::Resend | Verification::ResendState => is_unknown,
+
+            Verification::LookupThenSend | Verification::LookupAndWait => false,
+        }
+    }
+
+    /// The report of an attempt that shutdown has ended after its health check.
+    fn aborted(&self) -> Report {
+        if !self.transport.may_have_sent(&self.message) {
+            return stopped_before_sending();
+        }
+
+        let detail = "the service stopped before the response arrived";
+        Report::failed(Failure::Unknown(detail.to_owned()))
+    }
+
+    /// The time after which no earlier request is expected to arrive. `None` if there was none.
+    fn settle_window_end(&self) -> Option<Timestamp> {
+        let leased = self.leased;
+
+        // After a restore there may have been a request, but there is nothing left to wait for.
+        let Some(unknown_since) = leased.unknown_since else {
+            return self.is_after_restore().then_some(leased.leased_at);
+        };
+
+        // Until it has responded to a lookup, the destination may be frozen with our request.
+        let start = if self.verification.waits_for_settle_window() {
+            leased.not_found_since.unwrap_or(leased.leased_at)
+        } else {
+            unknown_since
+        };
+
+        Some(leased.settle_window_end(start, self.policy.settle_window))
+    }
+
+    /// Whether even a new message needs a lookup. For one response TTL after a restore, shops may
+    /// resend lost orders that the ERP already has.
+    fn is_after_restore(&self) -> bool {
+        let Some(restored_at) = self.leased.restored_at else {
+            return false;
+        };
+
+        let can_look_up = matches!(
+            self.verification,
+            Verification::LookupThenSend | Verification::LookupAndWait
+        );
+        can_look_up && self.leased.leased_at < restored_at + self.policy.retention.response_ttl
     }
 
     fn lease_end(&self) -> Instant {
@@ -380,4 +410,9 @@ impl<T: Transport> Attempt<'_, T> {
         matches!(failure.kind(), FailureKind::NotSent | FailureKind::Unknown)
             && self.lease_start.elapsed() >= STALL.min(self.policy.timeout)
     }
+}
+
+fn stopped_before_sending() -> Report {
+    let detail = "the service stopped before it was sent";
+    Report::failed(Failure::NotDelivered(detail.to_owned()))
 }

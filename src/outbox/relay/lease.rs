@@ -19,7 +19,7 @@ use crate::connections::connection::{self, Connection};
 use crate::connections::connectors;
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError, Timestamp};
-use crate::id::OrderId;
+use crate::id::{OrderId, TenantId};
 use crate::orders::stored_ledger;
 use crate::outbox::attempt::{self, AttemptCode};
 use crate::outbox::{Kind, Leased, PENDING, Queue, State, ordering};
@@ -85,11 +85,13 @@ pub fn lease(
     if !due::has_due(db, queue)? {
         return Ok(None);
     }
+
     db.transaction(LOCK_WAIT, |db| {
         let Some((connection, now)) = connection::lock(db, &queue.tenant_id, queue.destination)?
         else {
             return Ok(None);
         };
+
         let leased = take(db, &connection, policy, now)?;
         Ok((!leased.is_empty()).then_some((connection, leased)))
     })
@@ -107,69 +109,66 @@ pub(super) fn take(
     if breaker.state == BreakerState::Open || connection.paused_at.is_some() {
         return Ok(Vec::new());
     }
-    let is_probe = breaker.state == BreakerState::HalfOpen;
+
     let (running, expired): (Vec<_>, Vec<_>) = lease_ends(db, connection)?
         .into_iter()
         .partition(|end| *end > now);
-    let mut free = (policy.parallel as usize).saturating_sub(running.len());
-    if is_probe {
-        // A lease from before the breaker became half-open is not a probe: its relay may be dead.
-        let is_probing = running.iter().any(|end| {
-            breaker
-                .open_until
-                .is_none_or(|at| *end >= at + policy.length)
-        });
-        free = free.min(usize::from(!is_probing));
-    }
+    let slots = free_slots(&breaker, &running, policy);
+
     let mut chosen = Vec::new();
+
+    // The messages of a relay that has died come first.
     if policy.takes_over && !expired.is_empty() {
-        for candidate in choose(db, connection, Selection::Expired, free, now)? {
+        for candidate in choose(db, connection, Selection::Expired, slots, now)? {
             chosen.push(take_over(db, connection, candidate, now)?);
         }
     }
+
+    // The probe rule: the newest message that was never attempted, else the one due longest.
+    // Messages that have failed may be poisoned, and so may their untried neighbours.
+    let is_probe = breaker.state == BreakerState::HalfOpen;
     if is_probe {
-        // The probe rule: the newest message that was never attempted, else the one due longest.
-        // Messages that have failed may be poisoned, and so may their untried neighbours.
-        chosen.extend(choose(
-            db,
-            connection,
-            Selection::NewestUntried,
-            free - chosen.len(),
-            now,
-        )?);
+        let free = slots - chosen.len();
+        chosen.extend(choose(db, connection, Selection::NewestUntried, free, now)?);
     }
-    chosen.extend(choose(
-        db,
-        connection,
-        Selection::Waiting,
-        free - chosen.len(),
-        now,
-    )?);
+
+    let free = slots - chosen.len();
+    chosen.extend(choose(db, connection, Selection::Waiting, free, now)?);
+
     begin_attempts(db, connection, chosen, is_probe, policy.length, now)
 }
 
-/// Extends a lease to `length` from now, unless it was taken over.
-pub(super) fn renew(db: &mut Db, leased: &Leased, length: Duration) -> Result<(), DbError> {
-    db.transaction(LOCK_WAIT, |db| {
-        let end = db.now()? + length;
-        on_db!(db, conn => diesel::update(outbox::table.find((&leased.tenant_id, &leased.message_id)))
-            .filter(outbox::lease_token.eq(&leased.token))
-            .set(outbox::next_attempt_at.eq(end))
-            .execute(conn))?;
-        Ok(())
-    })
+/// How many more messages may be in flight, beside the leases that end at the times in `running`.
+fn free_slots(breaker: &CircuitBreaker, running: &[Timestamp], policy: LeasePolicy) -> usize {
+    let free = (policy.parallel as usize).saturating_sub(running.len());
+    if breaker.state != BreakerState::HalfOpen {
+        return free;
+    }
+
+    // A half-open breaker lets one probe through. A lease from before it became half-open is not a
+    // probe: its relay may be dead.
+    let is_probing = running.iter().any(|end| {
+        breaker
+            .open_until
+            .is_none_or(|half_open_at| *end >= half_open_at + policy.length)
+    });
+    if is_probing {
+        return 0;
+    }
+
+    free.min(1)
 }
 
 /// The end times of all leases on the connection, running or expired.
 fn lease_ends(db: &mut Db, connection: &Connection) -> Result<Vec<Timestamp>, DbError> {
-    let ends = on_db!(db, conn => outbox::table
+    let ends = outbox::table
         .filter(outbox::tenant_id.eq(&connection.tenant_id))
         .filter(outbox::destination.eq_any(connection.destination.sharing()))
         .filter(sql::<Bool>(PENDING))
         .filter(outbox::state.eq(State::Leased))
-        .select(outbox::next_attempt_at)
-        .load(conn));
-    Ok(ends?)
+        .select(outbox::next_attempt_at);
+
+    Ok(on_db!(db, conn => ends.load(conn))?)
 }
 
 /// Chooses up to `wanted` messages that may be sent now. Blocked messages are postponed, so that
@@ -185,27 +184,36 @@ fn choose(
     if wanted == 0 {
         return Ok(found);
     }
+
     for factor in SCAN_FACTORS {
-        found = candidates(db, connection, selection, wanted * factor, now)?;
-        let has_seen_all = found.len() < wanted * factor;
+        let limit = wanted * factor;
+        found = candidates(db, connection, selection, limit, now)?;
+        let has_seen_all = found.len() < limit;
+
         let blocked = blocked(db, connection, &found)?;
         found.retain(|candidate| !blocked.contains(&candidate.message_id));
+
+        // The due time of a leased message is the end of its lease, which must stay as it is.
         if selection != Selection::Expired && !blocked.is_empty() {
             ordering::postpone(db, &connection.tenant_id, &blocked, now)?;
         }
+
+        // Of two concurrent attempts for one order, the one with the older ledger could write last.
         if follows_ledger(connection) && !found.is_empty() {
-            // Of two concurrent attempts, the one with the older ledger could write last.
             let busy = orders_in_flight(db, connection, now)?;
             found.retain(|candidate| !busy.contains(&candidate.order_id));
         }
+
         if has_seen_all || found.len() >= wanted {
             break;
         }
     }
+
     found.truncate(wanted);
     Ok(found)
 }
 
+/// Whether the connector works from the order's ledger as it is when a message is leased.
 fn follows_ledger(connection: &Connection) -> bool {
     connectors::driver(&connection.kind).is_some_and(|driver| driver.follows_ledger())
 }
@@ -216,17 +224,20 @@ fn orders_in_flight(
     connection: &Connection,
     now: Timestamp,
 ) -> Result<Vec<OrderId>, DbError> {
-    Ok(on_db!(db, conn => outbox::table
+    let order_ids = outbox::table
         .filter(outbox::tenant_id.eq(&connection.tenant_id))
         .filter(outbox::destination.eq_any(connection.destination.sharing()))
         .filter(outbox::destination.ne(connection.destination))
         .filter(sql::<Bool>(PENDING))
         .filter(outbox::state.eq(State::Leased))
         .filter(outbox::next_attempt_at.gt(now))
-        .select(outbox::order_id)
-        .load(conn))?)
+        .select(outbox::order_id);
+
+    Ok(on_db!(db, conn => order_ids.load(conn))?)
 }
 
+/// Reads and locks up to `limit` due messages. A kind that only a newer version knows is left to
+/// that version.
 fn candidates(
     db: &mut Db,
     connection: &Connection,
@@ -239,6 +250,7 @@ fn candidates(
         Selection::Waiting => (State::Waiting, i32::MAX, "outbox.next_attempt_at"),
         Selection::NewestUntried => (State::Waiting, 0, "outbox.next_attempt_at DESC"),
     };
+
     let query = outbox::table
         .filter(outbox::tenant_id.eq(&connection.tenant_id))
         .filter(outbox::destination.eq(connection.destination))
@@ -249,6 +261,7 @@ fn candidates(
         .filter(outbox::kind.eq_any(Kind::known()))
         .order(sql::<Text>(order))
         .limit(i64::try_from(limit).unwrap_or(i64::MAX));
+
     // Skips a row that a command is withdrawing right now.
     Ok(load_skip_locked!(db, query.select(Candidate::as_select()))?)
 }
@@ -267,22 +280,19 @@ fn blocked(
     if followers.is_empty() {
         return Ok(Vec::new());
     }
+
     let order_ids: Vec<&OrderId> = followers
         .iter()
         .map(|follower| &follower.order_id)
         .collect();
-    let next = ordering::next(
-        db,
-        &connection.tenant_id,
-        connection.destination,
-        &order_ids,
-    )?;
+    let (tenant_id, destination) = (&connection.tenant_id, connection.destination);
+    let next = ordering::next(db, tenant_id, destination, &order_ids)?;
+
     let blocked = followers
         .into_iter()
-        .filter(|follower| !next.contains(&follower.message_id));
-    Ok(blocked
-        .map(|follower| follower.message_id.clone())
-        .collect())
+        .filter(|follower| !next.contains(&follower.message_id))
+        .map(|follower| follower.message_id.clone());
+    Ok(blocked.collect())
 }
 
 /// Records the attempt of an expired lease as unknown.
@@ -294,31 +304,30 @@ fn take_over(
 ) -> Result<Candidate, DbError> {
     let tenant_id = &connection.tenant_id;
     let lease_end = lost.next_attempt_at;
+
     let ending = attempt::Ending {
         outcome: Outcome::Unknown,
         code: Some(AttemptCode::TakenOver),
         detail: "the relay stopped before it knew the outcome".to_owned(),
         unmapped: None,
     };
-    attempt::end(
-        db,
-        tenant_id,
-        slice::from_ref(&lost.message_id),
-        &ending,
-        lease_end,
-    )?;
+    let message_ids = slice::from_ref(&lost.message_id);
+    attempt::end(db, tenant_id, message_ids, &ending, lease_end)?;
+
     // The outcome is unknown from now, not from the end of the lease: if the clock jumped ahead,
     // the other relay is alive and its request is still in flight.
+    let unknown_since = Some(now);
     let counted_attempts = lost.counted_attempts + 1;
     let failing_since = lost.failing_since.or(Some(lease_end));
-    let unknown_since = Some(now);
-    on_db!(db, conn => diesel::update(outbox::table.find((tenant_id, &lost.message_id)))
-        .set((
-            outbox::counted_attempts.eq(counted_attempts),
-            outbox::failing_since.eq(failing_since),
-            outbox::unknown_since.eq(unknown_since),
-        ))
-        .execute(conn))?;
+
+    let message = outbox::table.find((tenant_id, &lost.message_id));
+    let update = diesel::update(message).set((
+        outbox::counted_attempts.eq(counted_attempts),
+        outbox::failing_since.eq(failing_since),
+        outbox::unknown_since.eq(unknown_since),
+    ));
+    on_db!(db, conn => update.execute(conn))?;
+
     Ok(Candidate {
         counted_attempts,
         failing_since,
@@ -339,73 +348,133 @@ fn begin_attempts(
     if chosen.is_empty() {
         return Ok(Vec::new());
     }
+
     let tenant_id = &connection.tenant_id;
     let message_ids: Vec<String> = chosen
         .iter()
         .map(|candidate| candidate.message_id.clone())
         .collect();
+
+    let mut new_leases = mark_as_leased(db, tenant_id, &message_ids, now + length)?;
+    attempt::begin(db, tenant_id, &message_ids, now)?;
+
+    // An attempt never touches the database, so everything that it needs is read now.
+    let follows_ledger = follows_ledger(connection);
+    let mut all = Vec::new();
+    for candidate in chosen {
+        let lease = new_leases
+            .remove(&candidate.message_id)
+            .expect("the row is locked");
+        let mut leased = candidate.into_leased(lease, connection, is_probe, now);
+
+        if follows_ledger {
+            let ledger = stored_ledger::load_if_changed(db, tenant_id, &leased.order_id)?;
+            leased.ledger = ledger.map(Box::new);
+        }
+        leased.not_found_since = attempt::not_found_since(db, &leased)?;
+
+        all.push(leased);
+    }
+    Ok(all)
+}
+
+/// What a relay gets by leasing a message.
+struct NewLease {
+    /// The fencing token. Only its holder can record the attempt.
+    token: String,
+    payload: String,
+}
+
+/// Leases locked messages until `end`, and returns the leases by message id.
+fn mark_as_leased(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    message_ids: &[String],
+    end: Timestamp,
+) -> Result<HashMap<String, NewLease>, DbError> {
     // The message id is appended, so one statement gives each message its own token.
-    let token = uuid::Uuid::new_v4().simple().to_string();
-    let payloads: Vec<(String, String)> = on_db!(&mut *db, conn => diesel::update(outbox::table
+    let prefix = uuid::Uuid::new_v4().simple().to_string();
+    let token = prefix
+        .as_str()
+        .into_sql::<Text>()
+        .concat(outbox::message_id);
+
+    // A change of the destination matters only while an outcome is unknown.
+    let destination_changed = case_when(outbox::unknown_since.is_null(), 0.into_sql::<Integer>())
+        .otherwise(outbox::destination_changed);
+
+    let messages = outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
-        .filter(outbox::message_id.eq_any(&message_ids)))
+        .filter(outbox::message_id.eq_any(message_ids));
+    let update = diesel::update(messages)
         .set((
             outbox::state.eq(State::Leased),
-            outbox::lease_token.eq(token.as_str().into_sql::<Text>().concat(outbox::message_id).nullable()),
-            outbox::next_attempt_at.eq(now + length),
+            outbox::lease_token.eq(token.nullable()),
+            outbox::next_attempt_at.eq(end),
             outbox::attempts.eq(outbox::attempts + 1),
             // An operator's permission to resend covers one attempt. A relay that dies may have
             // used it.
             outbox::resend_requested.eq(0),
-            outbox::destination_changed.eq(case_when(outbox::unknown_since.is_null(), 0.into_sql::<Integer>())
-                .otherwise(outbox::destination_changed)),
+            outbox::destination_changed.eq(destination_changed),
         ))
-        .returning((outbox::message_id, outbox::payload))
-        .get_results(conn))?;
-    let mut payloads: HashMap<String, String> = payloads.into_iter().collect();
-    attempt::begin(db, tenant_id, &message_ids, now)?;
-    let leased = chosen.into_iter().map(|candidate| Leased {
-        tenant_id: tenant_id.clone(),
-        token: format!("{token}{}", candidate.message_id),
-        payload: payloads
-            .remove(&candidate.message_id)
-            .expect("the row is locked"),
-        kind: candidate.kind,
-        destination: connection.destination,
-        message_id: candidate.message_id,
-        operation_id: candidate.operation_id,
-        order_id: candidate.order_id,
-        trace_id: candidate.trace_id,
-        traceparent: candidate.traceparent,
-        number: candidate.attempts + 1,
-        counted_attempts: candidate.counted_attempts,
-        // A time in the future was written by a wrong clock.
-        failing_since: candidate.failing_since.map(|since| since.min(now)),
-        unknown_since: candidate.unknown_since.map(|since| since.min(now)),
-        stalled_at: connection.stalled_at.filter(|at| *at <= now),
-        not_found_since: None,
-        ledger: None,
-        restored_at: connection.restored_at,
-        resend_requested: candidate.resend_requested != 0,
-        destination_changed: candidate.destination_changed != 0
-            && candidate.unknown_since.is_some(),
-        leased_at: now,
-        reclaimed: candidate.state == State::Leased,
-        is_probe,
-        connection_created_at: connection.created_at,
+        .returning((outbox::message_id, outbox::payload));
+    let payloads: Vec<(String, String)> = on_db!(db, conn => update.get_results(conn))?;
+
+    let leases = payloads.into_iter().map(|(message_id, payload)| {
+        let token = format!("{prefix}{message_id}");
+        (message_id, NewLease { token, payload })
     });
-    let follows_ledger = follows_ledger(connection);
-    let complete = |leased: Leased| {
-        let ledger = if follows_ledger {
-            stored_ledger::load_if_changed(db, tenant_id, &leased.order_id)?
-        } else {
-            None
-        };
-        Ok(Leased {
-            not_found_since: attempt::not_found_since(db, &leased)?,
-            ledger: ledger.map(Box::new),
-            ..leased
-        })
-    };
-    leased.map(complete).collect()
+    Ok(leases.collect())
+}
+
+impl Candidate {
+    /// The message as its attempt sees it, without the two fields that take further queries.
+    fn into_leased(
+        self,
+        lease: NewLease,
+        connection: &Connection,
+        is_probe: bool,
+        now: Timestamp,
+    ) -> Leased {
+        Leased {
+            tenant_id: connection.tenant_id.clone(),
+            token: lease.token,
+            payload: lease.payload,
+            kind: self.kind,
+            destination: connection.destination,
+            message_id: self.message_id,
+            operation_id: self.operation_id,
+            order_id: self.order_id,
+            trace_id: self.trace_id,
+            traceparent: self.traceparent,
+            number: self.attempts + 1,
+            counted_attempts: self.counted_attempts,
+            // A time in the future was written by a wrong clock.
+            failing_since: self.failing_since.map(|since| since.min(now)),
+            unknown_since: self.unknown_since.map(|since| since.min(now)),
+            stalled_at: connection.stalled_at.filter(|at| *at <= now),
+            not_found_since: None,
+            ledger: None,
+            restored_at: connection.restored_at,
+            resend_requested: self.resend_requested != 0,
+            destination_changed: self.destination_changed != 0 && self.unknown_since.is_some(),
+            leased_at: now,
+            reclaimed: self.state == State::Leased,
+            is_probe,
+            connection_created_at: connection.created_at,
+        }
+    }
+}
+
+/// Extends a lease to `length` from now, unless it was taken over.
+pub(super) fn renew(db: &mut Db, leased: &Leased, length: Duration) -> Result<(), DbError> {
+    db.transaction(LOCK_WAIT, |db| {
+        let end = db.now()? + length;
+
+        let update = diesel::update(outbox::table.find((&leased.tenant_id, &leased.message_id)))
+            .filter(outbox::lease_token.eq(&leased.token))
+            .set(outbox::next_attempt_at.eq(end));
+        on_db!(db, conn => update.execute(conn))?;
+        Ok(())
+    })
 }

@@ -23,7 +23,7 @@ use crate::db::{Db, DbError, Timestamp};
 use crate::id::{OrderId, TenantId};
 use crate::issues::{self, IssueCode};
 use crate::on_db;
-use crate::orders::rows::order;
+use crate::orders::rows::order::{self, OrderRow};
 use crate::orders::rows::order_check::queue;
 use crate::orders::transition::{self, Transition};
 use crate::outbox::attempt::{self, Ending};
@@ -64,75 +64,96 @@ pub(super) fn commit_attempts(
     mode: Mode,
 ) -> Result<Committed, DbError> {
     let mut breaker_change = None;
+
     let committed = db.transaction(LOCK_WAIT, |db| {
-        let locked = connection::lock(db, &queue.tenant_id, queue.destination)?;
-        if matches!(mode, Mode::Retry) {
-            db.wait_for_locks(RETRY_LOCK_WAIT)?;
-        }
-        let now = locked
-            .as_ref()
-            .map_or_else(|| db.now(), |(_, now)| Ok(*now))?;
-        let mut written = Vec::new();
-        for batch in batches(finished) {
-            written.extend(record(db, &queue.tenant_id, &batch, policy, now)?);
-        }
-        if let Some((connection, _)) = &locked {
-            make_checks_due(db, connection, finished, now)?;
-        }
-        let (recorded, lost): (Vec<_>, Vec<_>) = finished
-            .iter()
-            .partition(|attempt| written.contains(&attempt.leased.message_id));
-        let lost = lost
-            .into_iter()
-            .map(|attempt| attempt.leased.message_id.clone())
-            .collect();
+        // 1. Lock the connection, so that the relays of one destination take turns.
+        let (connection, now) = lock_connection(db, queue, mode)?;
+
+        // 2. Write each result to its message, its order and its operation.
+        let Recorded { recorded, lost } = record_all(db, &queue.tenant_id, finished, policy, now)?;
+
         // The row is missing while an operator replaces the connection.
-        let Some((before, _)) = locked else {
+        let Some(before) = connection else {
             return Ok(Committed { lost, leased: None });
         };
+
+        // 3. Have the ERP's sales read again where the results call for that.
+        make_checks_due(db, &before, finished, now)?;
         if found_lost_order(&before, &recorded, policy, now) {
             connection::rewind_poll(db, &before, now)?;
         }
+
+        // 4. Let the results open or close the circuit breaker.
         let after = circuit_breaker::update(db, &before, &recorded, policy, now)?;
+
+        // 5. Lease the next messages, as far as the breaker now allows.
         let leased = match mode {
             Mode::RecordAndLease(leasing) => {
                 Some((after.clone(), lease::take(db, &after, leasing, now)?))
             }
             Mode::Record | Mode::Retry => None,
         };
+
         breaker_change = Some((before, after));
         Ok(Committed { lost, leased })
     })?;
+
+    // A change of the breaker is logged only once it has committed.
     if let Some((before, after)) = breaker_change {
         connection::log_breaker(&before, &after);
     }
     Ok(committed)
 }
 
-/// Makes the check of each order due whose message the ERP has accepted or rejected. An ERP that is
-/// polled needs none of that, because it lists the sale as changed.
-fn make_checks_due(
+/// Locks the queue's connection if it exists, and reads the database's time.
+fn lock_connection(
     db: &mut Db,
-    connection: &Connection,
-    finished: &[FinishedAttempt],
-    now: Timestamp,
-) -> Result<(), DbError> {
-    let mut order_ids = Vec::new();
-    for FinishedAttempt { leased, report } in finished {
-        // A rejected export leaves no sale to check.
-        let has_ended = match &report.result {
-            Ok(_) => true,
-            Err(failure) => failure.kind() == FailureKind::Rejected && !leased.kind.is_export(),
-        };
-        if has_ended && matches!(leased.kind, Kind::Erp(_)) {
-            order_ids.push(&leased.order_id);
-        }
+    queue: &Queue,
+    mode: Mode,
+) -> Result<(Option<Connection>, Timestamp), DbError> {
+    let locked = connection::lock(db, &queue.tenant_id, queue.destination)?;
+
+    // The short wait is meant for the orders, so it begins only after this lock.
+    if matches!(mode, Mode::Retry) {
+        db.wait_for_locks(RETRY_LOCK_WAIT)?;
     }
 
-    if order_ids.is_empty() || !connectors::reports_on_request(connection) {
-        return Ok(());
+    match locked {
+        Some((connection, now)) => Ok((Some(connection), now)),
+        None => Ok((None, db.now()?)),
     }
-    queue::after_messages(db, &connection.tenant_id, &order_ids, now)
+}
+
+/// The finished attempts, divided by whether their results were written.
+struct Recorded<'a> {
+    recorded: Vec<&'a FinishedAttempt>,
+    /// The ids of the messages whose lease another relay has taken over.
+    lost: Vec<String>,
+}
+
+fn record_all<'a>(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    finished: &'a [FinishedAttempt],
+    policy: &DeliveryPolicy,
+    now: Timestamp,
+) -> Result<Recorded<'a>, DbError> {
+    let mut written = Vec::new();
+    for batch in batches(finished) {
+        written.extend(record(db, tenant_id, &batch, policy, now)?);
+    }
+
+    let mut recorded = Vec::new();
+    let mut lost = Vec::new();
+    for attempt in finished {
+        let message_id = &attempt.leased.message_id;
+        if written.contains(message_id) {
+            recorded.push(attempt);
+        } else {
+            lost.push(message_id.clone());
+        }
+    }
+    Ok(Recorded { recorded, lost })
 }
 
 /// Splits attempts into batches with at most one attempt per order. A cancellation and a payment of
@@ -140,6 +161,7 @@ fn make_checks_due(
 fn batches(finished: &[FinishedAttempt]) -> Vec<Vec<&FinishedAttempt>> {
     let mut batches = Vec::new();
     let mut rest = Vec::from_iter(finished);
+
     while !rest.is_empty() {
         let mut orders = HashSet::new();
         let (batch, later) = rest
@@ -148,23 +170,8 @@ fn batches(finished: &[FinishedAttempt]) -> Vec<Vec<&FinishedAttempt>> {
         batches.push(batch);
         rest = later;
     }
-    batches
-}
 
-/// Whether the ERP already had an order that a recent restore lost here. The polls since the
-/// restore have skipped its shipments.
-fn found_lost_order(
-    erp: &Connection,
-    recorded: &[&FinishedAttempt],
-    policy: &DeliveryPolicy,
-    now: Timestamp,
-) -> bool {
-    erp.restored_at
-        .is_some_and(|at| now < at + policy.retention.response_ttl)
-        && recorded.iter().any(|attempt| {
-            attempt.leased.kind.is_export()
-                && Outcome::of(&attempt.report.result) == Outcome::AlreadyThere
-        })
+    batches
 }
 
 /// Records attempts of different orders. Returns the ids of the messages that were written.
@@ -181,64 +188,76 @@ fn record(
         .map(|attempt| &attempt.leased.order_id)
         .collect();
     let orders = order::lock_all(db, tenant_id, &order_ids)?;
+
+    // Decide what becomes of each message, and write that if its lease still holds.
     let mut plans = Vec::new();
     for attempt in batch {
         attempt::prune(db, &attempt.leased)?;
-        plans.push((
-            &attempt.leased,
-            &attempt.report.result,
-            retry::plan(attempt, policy, Jitter::random()?, now),
-        ));
+
+        let plan = retry::plan(attempt, policy, Jitter::random()?, now);
+        plans.push((&attempt.leased, &attempt.report.result, plan));
     }
     let mut written = write(db, tenant_id, &plans, now)?;
+
+    // Find out what follows for each order and its operation.
     let mut transitions = Vec::new();
-    for ((leased, result, plan), attempt) in plans.iter().zip(batch) {
+    for (attempt, (leased, _, plan)) in batch.iter().zip(&plans) {
         let is_late = !written.contains(&leased.message_id);
         if is_late {
-            let is_only_proof = attempt.report.is_only_evidence && plan.unknown_since.is_none();
-            if !(is_only_proof && write_late(db, leased, result, plan, now)?) {
+            if !write_late(db, attempt, plan, now)? {
                 continue;
             }
             written.push(leased.message_id.clone());
         }
-        let order = orders
-            .iter()
-            .find(|order| order.order_id == leased.order_id);
-        let order = order
-            .ok_or_else(|| DbError::Bug(format!("a message has no order: {}", leased.order_id)))?;
+
+        let Some(order) = orders.iter().find(|row| row.order_id == leased.order_id) else {
+            let bug = format!("a message has no order: {}", leased.order_id);
+            return Err(DbError::Bug(bug));
+        };
+
         // A retry leaves the operation as it is, unless a late result revives a dead letter.
         if plan.state == State::Waiting && !is_late {
-            // The ERP certainly lacks the order, so a change that the shop sent meanwhile can
-            // apply.
-            if leased.kind.is_export() && plan.unknown_since.is_none() {
+            // A change that the shop has sent meanwhile can apply, if the ERP lacks the order.
+            let erp_lacks_order = leased.kind.is_export() && plan.unknown_since.is_none();
+            if erp_lacks_order {
                 issues::recheck_if(db, tenant_id, order, IssueCode::OrderChanged)?;
             }
             continue;
         }
 
-        // After a restore, a shop resends an order or a payment that the ERP has had for days.
-        let was_there_before_first_attempt =
-            leased.unknown_since.is_none() && Outcome::of(result) == Outcome::AlreadyThere;
-
-        transitions.push(Transition {
-            tenant_id,
-            order,
-            operation_id: &leased.operation_id,
-            message_id: &leased.message_id,
-            kind: leased.kind,
-            destination: leased.destination,
-            state: plan.state,
-            erp_reference: result
-                .as_ref()
-                .ok()
-                .and_then(|receipt| receipt.erp_reference.as_deref()),
-            trace_id: &leased.trace_id,
-            failure: result.as_ref().err(),
-            may_be_unread: was_there_before_first_attempt,
-        });
+        transitions.push(transition_of(tenant_id, order, attempt, plan));
     }
+
     transition::apply(db, &transitions, policy.retention, now)?;
     Ok(written)
+}
+
+/// What an order has to learn of the new state of its message.
+fn transition_of<'a>(
+    tenant_id: &'a TenantId,
+    order: &'a OrderRow,
+    FinishedAttempt { leased, report }: &'a FinishedAttempt,
+    plan: &RetryPlan,
+) -> Transition<'a> {
+    let receipt = report.result.as_ref().ok();
+
+    // After a restore, a shop resends an order or a payment that the ERP has had for days.
+    let was_there_before_first_attempt =
+        leased.unknown_since.is_none() && Outcome::of(&report.result) == Outcome::AlreadyThere;
+
+    Transition {
+        tenant_id,
+        order,
+        operation_id: &leased.operation_id,
+        message_id: &leased.message_id,
+        kind: leased.kind,
+        destination: leased.destination,
+        state: plan.state,
+        erp_reference: receipt.and_then(|receipt| receipt.erp_reference.as_deref()),
+        trace_id: &leased.trace_id,
+        failure: report.result.as_ref().err(),
+        may_be_unread: was_there_before_first_attempt,
+    }
 }
 
 /// How an attempt changes the row of its message.
@@ -264,11 +283,13 @@ impl MessageChange {
     ) -> MessageChange {
         let failure = result.as_ref().err().map(Failure::kind);
         let starts_budget = matches!(failure, Some(FailureKind::NotSent | FailureKind::Unknown));
+
         // An operator's permission to resend stays valid until an attempt may have used it.
         let had_no_effect = matches!(
             failure,
             Some(FailureKind::NotSent | FailureKind::Misconfigured)
         );
+
         MessageChange {
             state: plan.state,
             lease_token: None,
@@ -304,16 +325,19 @@ pub fn write(
             None => groups.push((changes, vec![leased])),
         }
     }
+
     let mut written = Vec::new();
     for ((change, ending), leases) in groups {
-        let message_ids: Vec<String> = on_db!(&mut *db, conn => diesel::update(outbox::table
+        let still_leased = outbox::table
             .filter(outbox::tenant_id.eq(tenant_id))
             .filter(outbox::message_id.eq_any(leases.iter().map(|leased| &leased.message_id)))
             .filter(outbox::state.eq(State::Leased))
-            .filter(outbox::lease_token.eq_any(leases.iter().map(|leased| &leased.token))))
+            .filter(outbox::lease_token.eq_any(leases.iter().map(|leased| &leased.token)));
+        let update = diesel::update(still_leased)
             .set(change)
-            .returning(outbox::message_id)
-            .get_results(conn))?;
+            .returning(outbox::message_id);
+        let message_ids: Vec<String> = on_db!(&mut *db, conn => update.get_results(conn))?;
+
         attempt::end(db, tenant_id, &message_ids, &ending, now)?;
         written.extend(message_ids);
     }
@@ -326,55 +350,108 @@ pub fn write(
 /// This is safe only directly after the takeover. That attempt sends nothing, but a later one may.
 fn write_late(
     db: &mut Db,
-    leased: &Leased,
-    result: &Result<Receipt, Failure>,
+    FinishedAttempt { leased, report }: &FinishedAttempt,
     plan: &RetryPlan,
     now: Timestamp,
 ) -> Result<bool, DbError> {
+    let is_only_proof = report.is_only_evidence && plan.unknown_since.is_none();
+    if !is_only_proof {
+        return Ok(false);
+    }
+
     // After a COMMIT with a lost response this result may be stored already. The next attempt is
     // then an ordinary one, which does send.
     if !attempt::is_taken_over(db, leased)? {
         return Ok(false);
     }
-    let updated = on_db!(&mut *db, conn => diesel::update(outbox::table.find((&leased.tenant_id, &leased.message_id)))
+
+    let update = diesel::update(outbox::table.find((&leased.tenant_id, &leased.message_id)))
         .filter(outbox::state.eq_any(State::open()))
         .filter(outbox::attempts.eq(leased.number + 1))
-        .set(MessageChange::new(leased, result, plan, now))
-        .execute(conn))?;
-    if updated == 1 {
-        attempt::correct(db, leased, &Ending::of(result, plan.code))?;
-        let superseded = Err(Failure::Unknown(
-            "the outcome of the previous attempt has become known".to_owned(),
-        ));
-        attempt::end(
-            db,
-            &leased.tenant_id,
-            slice::from_ref(&leased.message_id),
-            &Ending::of(&superseded, None),
-            now,
-        )?;
+        .set(MessageChange::new(leased, &report.result, plan, now));
+    let updated = on_db!(&mut *db, conn => update.execute(conn))?;
+    if updated != 1 {
+        return Ok(false);
     }
-    Ok(updated == 1)
+
+    // This attempt gets its true outcome, and the one that took it over has nothing left to do.
+    attempt::correct(db, leased, &Ending::of(&report.result, plan.code))?;
+
+    let detail = "the outcome of the previous attempt has become known";
+    let superseded = Ending::of(&Err(Failure::Unknown(detail.to_owned())), None);
+    let message_ids = slice::from_ref(&leased.message_id);
+    attempt::end(db, &leased.tenant_id, message_ids, &superseded, now)?;
+
+    Ok(true)
+}
+
+/// Makes the check of each order due whose message the ERP has accepted or rejected. An ERP that is
+/// polled needs none of that, because it lists the sale as changed.
+fn make_checks_due(
+    db: &mut Db,
+    connection: &Connection,
+    finished: &[FinishedAttempt],
+    now: Timestamp,
+) -> Result<(), DbError> {
+    let mut order_ids = Vec::new();
+    for FinishedAttempt { leased, report } in finished {
+        // A rejected export leaves no sale to check.
+        let has_ended = match &report.result {
+            Ok(_) => true,
+            Err(failure) => failure.kind() == FailureKind::Rejected && !leased.kind.is_export(),
+        };
+        if has_ended && matches!(leased.kind, Kind::Erp(_)) {
+            order_ids.push(&leased.order_id);
+        }
+    }
+
+    if order_ids.is_empty() || !connectors::reports_on_request(connection) {
+        return Ok(());
+    }
+    queue::after_messages(db, &connection.tenant_id, &order_ids, now)
+}
+
+/// Whether the ERP already had an order that a recent restore lost here. The polls since the
+/// restore have skipped its shipments.
+fn found_lost_order(
+    erp: &Connection,
+    recorded: &[&FinishedAttempt],
+    policy: &DeliveryPolicy,
+    now: Timestamp,
+) -> bool {
+    let is_after_restore = erp
+        .restored_at
+        .is_some_and(|at| now < at + policy.retention.response_ttl);
+    if !is_after_restore {
+        return false;
+    }
+
+    recorded.iter().any(|FinishedAttempt { leased, report }| {
+        leased.kind.is_export() && Outcome::of(&report.result) == Outcome::AlreadyThere
+    })
 }
 
 /// Releases leases whose messages were not sent. They are due again, with their budget unchanged.
 pub(super) fn release(db: &mut Db, tenant_id: &TenantId, unsent: &[Leased]) -> Result<(), DbError> {
-    let result = Err(Failure::NotDelivered(
-        "the service stopped before it was sent".to_owned(),
-    ));
+    let detail = "the service stopped before it was sent";
+    let result = Err(Failure::NotDelivered(detail.to_owned()));
+
     db.transaction(LOCK_WAIT, |db| {
         let now = db.now()?;
-        let waiting = |unknown_since| RetryPlan {
-            state: State::Waiting,
-            next_attempt_at: now,
-            unknown_since,
-            counts: false,
-            code: None,
-        };
-        let plans: Vec<_> = unsent
-            .iter()
-            .map(|leased| (leased, &result, waiting(leased.unknown_since)))
-            .collect();
-        write(db, tenant_id, &plans, now).map(drop)
+
+        let mut plans = Vec::new();
+        for leased in unsent {
+            let due_again = RetryPlan {
+                state: State::Waiting,
+                next_attempt_at: now,
+                unknown_since: leased.unknown_since,
+                counts: false,
+                code: None,
+            };
+            plans.push((leased, &result, due_again));
+        }
+
+        write(db, tenant_id, &plans, now)?;
+        Ok(())
     })
 }
