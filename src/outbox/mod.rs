@@ -7,18 +7,20 @@ pub mod attempt;
 mod enqueue;
 mod message;
 pub(crate) mod ordering;
+mod pending;
 pub mod relay;
 pub mod restored;
+mod withdraw;
 
 pub use enqueue::{
-    Backlog, Cause, backlog, cause, count_pending, delete_expired, enqueue_mail, enqueue_notice,
-    enqueue_order, enqueue_order_again, enqueue_own_notice, enqueue_shop_notification,
-    has_open_export, move_all, oldest_pending, open_export, payload, repeat, waiting,
-    withdraw_export, withdraw_refunds, withdraw_rest,
+    Cause, cause, enqueue_mail, enqueue_notice, enqueue_order, enqueue_order_again,
+    enqueue_own_notice, enqueue_shop_notification, has_open_export, open_export, payload, repeat,
 };
 pub(crate) use message::PENDING;
 pub use message::{Kind, Leased, Queue, State};
 pub use ordering::{bytes_of_refunds, count_of_order, make_next_due};
+pub use pending::{Backlog, backlog, count_pending, oldest_pending, waiting};
+pub use withdraw::{delete_expired, move_all, withdraw_export, withdraw_refunds, withdraw_rest};
 
 /// The error detail for replacing an order whose export is in flight or has an unknown outcome.
 pub const MAY_BE_EXPORTED: &str =

@@ -1,0 +1,84 @@
+//! Measures the queues: how many messages are still to be delivered, and since when.
+
+use diesel::dsl::{count_star, min, sql};
+use diesel::prelude::*;
+use diesel::sql_types::Bool;
+
+use super::message::{PENDING, State};
+use crate::connections::connection::Destination;
+use crate::db::schema::outbox;
+use crate::db::{Db, DbError, Timestamp};
+use crate::id::TenantId;
+use crate::on_db;
+
+/// The number of waiting messages in a queue.
+pub fn waiting(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    destination: Destination,
+) -> Result<i64, DbError> {
+    let waiting = outbox::table
+        .filter(outbox::tenant_id.eq(tenant_id))
+        .filter(outbox::destination.eq(destination))
+        .filter(outbox::state.eq(State::Waiting));
+
+    Ok(on_db!(db, conn => waiting.count().get_result(conn))?)
+}
+
+/// The number of messages that wait for a connection or are in flight.
+pub fn count_pending(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    destination: Destination,
+) -> Result<i64, DbError> {
+    let pending = outbox::table
+        .filter(outbox::tenant_id.eq(tenant_id))
+        .filter(outbox::destination.eq_any(destination.sharing()))
+        .filter(sql::<Bool>(PENDING));
+
+    Ok(on_db!(db, conn => pending.count().get_result(conn))?)
+}
+
+/// Since when a message has been due in a queue that has no connection.
+pub fn oldest_pending(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    destination: Destination,
+) -> Result<Option<Timestamp>, DbError> {
+    let oldest = outbox::table
+        .filter(outbox::tenant_id.eq(tenant_id))
+        .filter(outbox::destination.eq(destination))
+        .filter(sql::<Bool>(PENDING))
+        .filter(outbox::state.eq(State::Waiting))
+        .select(min(outbox::next_attempt_at));
+
+    Ok(on_db!(db, conn => oldest.get_result(conn))?)
+}
+
+/// The pending messages of one queue.
+#[derive(Debug, Queryable)]
+pub struct Backlog {
+    /// The tenant that owns the queue.
+    pub tenant_id: TenantId,
+    /// The destination, as text because a newer version may know more of them.
+    pub destination: String,
+    /// How many messages are waiting or in flight.
+    pub messages: i64,
+    /// When the oldest one was enqueued.
+    pub oldest: Option<Timestamp>,
+}
+
+/// The backlog of every queue. Reads only pending messages, through the index `outbox_by_due`.
+pub fn backlog(db: &mut Db) -> Result<Vec<Backlog>, DbError> {
+    let queues = outbox::table
+        .filter(sql::<Bool>(PENDING))
+        .group_by((outbox::tenant_id, outbox::destination))
+        .select((
+            outbox::tenant_id,
+            outbox::destination,
+            count_star(),
+            min(outbox::created_at),
+        ));
+
+    Ok(on_db!(db, conn => queues.load(conn))?)
+}
