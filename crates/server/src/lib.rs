@@ -25,6 +25,7 @@ pub mod app;
 pub mod cleaner;
 mod cli;
 pub mod connectors;
+pub mod demo;
 pub mod erasure;
 pub mod gauges;
 

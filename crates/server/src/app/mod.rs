@@ -10,25 +10,19 @@ use actix_cors::Cors;
 use actix_web::dev::{Server, ServerHandle};
 use actix_web::middleware::from_fn;
 use actix_web::{HttpResponse, HttpServer, web};
-use connector::Failure;
-use connector::erp::Gateway;
 use futures_util::FutureExt;
 use futures_util::future::try_join;
-use order_service::access::api_key::{self, KeyError, SCOPES, last_use, session};
+use order_service::access::api_key::{KeyError, last_use, session};
 use order_service::api::http::{limits, trace};
 use order_service::api::{self, AppState, Readiness};
 use order_service::config::{self, Config, CorsOrigins};
-use order_service::connections::connection::{Connection, Destination, NO_ERP};
 use order_service::connections::connectors::Gateways;
-use order_service::db::{self, Db, MigrateError, OpenError, Pool, Pools, Usage};
-use order_service::id::TenantId;
-use order_service::outbox;
-use order_service::outbox::relay::{self, Relay, ToShop};
+use order_service::db::{self, Db, MigrateError, OpenError, Pools, Usage};
+use order_service::outbox::relay::Relay;
 use order_service::telemetry::metrics::{Metrics, PoolConnections, Role};
-use receiver_test::{OrderTemplate, ReceiverTest};
-use smtp::Mailers;
 use tokio::sync::oneshot;
-use webhook::sandbox;
+
+use crate::demo::{self, DemoKeys};
 
 pub(crate) mod background;
 mod database;
@@ -112,7 +106,7 @@ impl App {
             .unzip();
         // Last, because the keys would never be shown if a later step failed.
         let demo = if state.config.demo_enabled() {
-            create_demo(&state.config)?
+            demo::create(&mut Db::open(&state.config.database)?)?
         } else {
             None
         };
@@ -210,64 +204,6 @@ impl App {
     }
 }
 
-/// Delivers the messages of one queue until none is due.
-pub async fn deliver(
-    config: &Config,
-    tenant_id: &TenantId,
-    destination: Destination,
-) -> Result<(), db::DbError> {
-    let pool = Pool::single(&config.database, config.pool_timeout);
-    let relay = Relay::new(
-        config,
-        pool,
-        Arc::new(Metrics::new(PoolConnections::default)),
-    );
-    Arc::new(relay)
-        .serve(&outbox::Queue {
-            tenant_id: tenant_id.clone(),
-            destination,
-        })
-        .await
-}
-
-/// The options that an operator still has to choose for a connection, one line each.
-///
-/// # Errors
-/// The remote system could not be queried.
-pub async fn choices(config: &Config, connection: &Connection) -> Result<Vec<String>, Failure> {
-    match connection.destination {
-        Destination::Erp | Destination::Refunds => gateway(config, connection)?.choices().await,
-        Destination::Mail | Destination::Shop(_) => Ok(Vec::new()),
-    }
-}
-
-/// Opens the gateway of an ERP connection.
-///
-/// # Errors
-/// The connection is misconfigured.
-pub fn gateway(config: &Config, connection: &Connection) -> Result<Box<dyn Gateway>, Failure> {
-    gateways(config).open(connection)
-}
-
-/// Prepares `erp test` for the receiver of a connection.
-///
-/// # Errors
-/// The connection is no webhook, or is misconfigured.
-pub fn receiver_test(
-    config: &Config,
-    connection: &Connection,
-    template: OrderTemplate,
-    now: db::Timestamp,
-) -> Result<ReceiverTest, Failure> {
-    let gateways = gateways(config);
-    let settings = connection.into();
-
-    // Every UUID has the same version bits, so the two halves are mixed.
-    let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
-    let access = gateways.access_for(settings);
-    ReceiverTest::open(settings, access, template, high ^ low, now)
-}
-
 /// Deletes the sessions that began with an API key, so that switching that sign-in on again revives
 /// none. A database that takes no writes does not prevent the start: the desk refuses them anyway.
 fn end_sessions_of_keys(config: &Config) -> Result<(), StartError> {
@@ -278,26 +214,13 @@ fn end_sessions_of_keys(config: &Config) -> Result<(), StartError> {
     Ok(())
 }
 
-fn gateways(config: &Config) -> Gateways {
+/// The gateways to ERPs and shops, with this process's secrets.
+pub(crate) fn gateways(config: &Config) -> Gateways {
     Gateways::new(
         config.secrets.clone(),
         config.erp_timeout,
         config.erp_allow_private,
     )
-}
-
-/// Validates a connection before it is saved, without contacting the remote system.
-pub fn check_connection(config: &Config, wanted: &Connection) -> Result<(), Failure> {
-    match wanted.destination {
-        Destination::Erp | Destination::Refunds => gateway(config, wanted).map(drop),
-        Destination::Mail => mailers(config).open(wanted).map(drop),
-        Destination::Shop(_) if wanted.kind == NO_ERP => Ok(()),
-        Destination::Shop(_) => ToShop::open(&gateways(config), wanted).map(drop),
-    }
-}
-
-fn mailers(config: &Config) -> Mailers {
-    Mailers::new(config.secrets.clone(), config.erp_allow_private)
 }
 
 /// Once a minute: drops the rate limit state of idle clients, and stores which API keys were used.
@@ -458,62 +381,4 @@ fn cors(origins: &CorsOrigins) -> Cors {
             .iter()
             .fold(cors, |cors, origin| cors.allowed_origin(origin)),
     }
-}
-
-const DEMO_TENANT: &TenantId = &TenantId::from_static("demo");
-
-/// The lifetime of the demo's API keys. It is limited because they are printed, and may be logged.
-const DEMO_KEY_LIFETIME: Duration = Duration::from_hours(30 * 24);
-
-/// The scopes that the desk's actions need.
-const DESK_SCOPES: &[&str] = &[
-    "orders:read",
-    "orders:write",
-    "operations:read",
-    "operations:manage",
-];
-
-/// The demo tenant's API keys. Only their hashes are stored.
-#[allow(missing_debug_implementations, reason = "they are secrets")]
-pub struct DemoKeys {
-    /// The key of the client `shop`, with every scope that a shop needs.
-    pub shop: String,
-    /// The key of the client `desk`, for an operator.
-    pub desk: String,
-}
-
-/// If the database has no tenants, creates the tenant `demo` with a sandbox ERP and mail server,
-/// and returns its keys. The shop's key lacks `operations:manage`, which is for operators.
-fn create_demo(config: &Config) -> Result<Option<DemoKeys>, StartError> {
-    let mut db = Db::open(&config.database)?;
-    if !api_key::has_no_tenants(&mut db).map_err(KeyError::from)? {
-        return Ok(None);
-    }
-    let scopes: Vec<&str> = SCOPES
-        .iter()
-        .map(|(name, _)| *name)
-        .filter(|name| *name != "operations:manage")
-        .collect();
-    let shop = api_key::issue_for(
-        &mut db,
-        DEMO_TENANT,
-        "shop",
-        &scopes,
-        Some(DEMO_KEY_LIFETIME),
-    )?;
-    let desk = api_key::issue_for(
-        &mut db,
-        DEMO_TENANT,
-        "desk",
-        DESK_SCOPES,
-        Some(DEMO_KEY_LIFETIME),
-    )?;
-    for (destination, kind) in [
-        (Destination::Erp, sandbox::KIND),
-        (Destination::Mail, smtp::SANDBOX),
-    ] {
-        relay::connect(&mut db, &Connection::new(DEMO_TENANT, destination, kind))
-            .map_err(KeyError::from)?;
-    }
-    Ok(Some(DemoKeys { shop, desk }))
 }

@@ -17,8 +17,9 @@ use order_service::telemetry::{COMMIT, VERSION, logging, trace};
 use super::{
     CliError, backup, erase, erp, key, mail, migrate, notify, person, prices, shop, stock,
 };
-use crate::app::{self, App, DemoKeys, StandaloneRelay};
+use crate::app::{self, App, StandaloneRelay};
 use crate::cleaner::{self, Cleaner, Due, SweepStep};
+use crate::demo;
 
 #[derive(Parser)]
 #[command(
@@ -216,7 +217,7 @@ fn serve(config: Config) -> Result<(), CliError> {
             log::info!("metrics at http://{address}/metrics");
         }
         if let Some(keys) = app.demo() {
-            print_first_steps(address, keys);
+            demo::print_first_steps(address, keys);
         }
         app.run().await?;
         log::info!("stopped");
@@ -251,22 +252,6 @@ fn until_stopped(work: impl Future<Output = Result<(), CliError>>) -> Result<(),
         runtime.shutdown_timeout(Duration::from_secs(1));
     }
     result
-}
-
-/// Prints the demo's API keys, which are stored only as hashes. The desk's key is in the URL
-/// fragment, which browsers do not send.
-fn print_first_steps(address: std::net::SocketAddr, DemoKeys { shop: key, desk }: &DemoKeys) {
-    println!(
-        "\nTenant 'demo', client 'shop'. This API key is shown once:\n\n  {key}\n\n\
-         A first order, ready to paste; send it twice:\n\n\
-         curl -i http://{address}/v1/orders \\\n  \
-         -H 'Authorization: Bearer {key}' \\\n  \
-         -H 'Idempotency-Key: {intent}' \\\n  \
-         -H 'Content-Type: application/json' \\\n  \
-         -d '{{\"channel\":\"web\",\"externalOrderId\":\"1\",\"customerId\":\"cus_123\",\"items\":[{{\"sku\":\"ABC\",\"qty\":2}}],\"currency\":\"EUR\"}}'\n\n\
-         Follow it at the desk. This link contains a separate API key:\n\n  http://{address}/desk/sign-in#{desk}\n",
-        intent = uuid::Uuid::new_v4(),
-    );
 }
 
 fn clean(config: &Config, dry_run: bool, force: bool) -> Result<(), CliError> {

@@ -8,8 +8,7 @@ use order_service::db::{self, Db};
 use order_service::id::TenantId;
 use order_service::outbox::{self, relay};
 
-use super::{CliError, audit, describe_remote, printable, report};
-use crate::app;
+use super::{CliError, audit, describe_remote, printable, remote, report};
 
 /// Like [`save`], for a connection whose secret a running service may not have read.
 pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(), CliError> {
@@ -43,7 +42,7 @@ pub(super) fn save(config: &Config, db: &mut Db, wanted: &Connection) -> Result<
             format!("--secret-env must name a variable that begins with {SECRET_PREFIX}").into(),
         );
     }
-    app::check_connection(config, wanted)?;
+    remote::check_connection(config, wanted)?;
     let before = connection::find(db, tenant, wanted.destination)?;
     let in_doubt = relay::connect(db, wanted)?;
     record_in_audit_log(db, before.as_ref(), wanted)?;
@@ -51,7 +50,11 @@ pub(super) fn save(config: &Config, db: &mut Db, wanted: &Connection) -> Result<
     if wanted.kind == NO_ERP {
         // Withdraw the pending messages now. An ERP connected before the next relay tick must not
         // receive them.
-        actix_web::rt::System::new().block_on(app::deliver(config, tenant, wanted.destination))?;
+        actix_web::rt::System::new().block_on(remote::deliver(
+            config,
+            tenant,
+            wanted.destination,
+        ))?;
         let what = if wanted.destination.is_shop() {
             "connection to this shop"
         } else {
@@ -147,7 +150,7 @@ fn print_operator_settings(connection: &Connection) -> Result<(), CliError> {
 /// Prints the options that the operator still has to choose. An unreachable remote system is not an
 /// error here: the connection is already saved.
 fn print_choices(config: &Config, connection: &Connection) {
-    match actix_web::rt::System::new().block_on(app::choices(config, connection)) {
+    match actix_web::rt::System::new().block_on(remote::choices(config, connection)) {
         Ok(choices) => choices.iter().for_each(|choice| report(printable(choice))),
         Err(failure) => {
             report(format!(

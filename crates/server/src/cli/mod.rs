@@ -12,6 +12,7 @@ pub(crate) mod notify;
 pub(crate) mod person;
 pub(crate) mod prices;
 pub(crate) mod reconcile;
+mod remote;
 pub(crate) mod shop;
 pub(crate) mod stock;
 

@@ -13,8 +13,7 @@ use order_service::db::{Pool, Timestamp};
 use order_service::id::TenantId;
 use webhook::sandbox;
 
-use super::{CliError, hint, open_existing, printable};
-use crate::app;
+use super::{CliError, hint, open_existing, printable, remote};
 
 /// Exit code when the two sides differ, as in diff(1).
 const DIFFERENT: u8 = 1;
@@ -66,7 +65,7 @@ fn compare(config: &Config, args: &Reconcile) -> Result<Summary, CliError> {
                 .into(),
         );
     }
-    let gateway = app::gateway(config, &found)?;
+    let gateway = remote::gateway(config, &found)?;
     let pool = Pool::single(&config.database, config.pool_timeout);
     let reconciler = Reconciler::new(
         pool,

@@ -12,8 +12,7 @@ use order_service::id::TenantId;
 use receiver_test::{CHANNEL, OrderTemplate, RULES, ReceiverTest, Verdict};
 use url::Url;
 
-use crate::app;
-use crate::cli::{CliError, hint, open_existing, printable, report};
+use crate::cli::{CliError, hint, open_existing, printable, remote, report};
 
 /// The exit code if the test could not be run to its end. A failed rule is 1.
 const NO_VERDICT: u8 = 2;
@@ -58,7 +57,7 @@ fn test(config: &Config, args: &Test) -> Result<ExitCode, CliError> {
             format!("tenant '{tenant}' has no ERP; 'erp set' creates the connection").into(),
         );
     };
-    let mut test = app::receiver_test(config, &erp, template(args)?, db.now()?)?;
+    let mut test = remote::receiver_test(config, &erp, template(args)?, db.now()?)?;
 
     // The rest of the URL may hold a credential.
     let url = Url::parse(erp.url.as_deref().unwrap_or_default())?;
