@@ -11,6 +11,7 @@ use order_service::outbox::relay::Relay;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::timeout;
 
 /// The minimum time that shutdown allows for recording aborted attempts. An unrecorded attempt has
 /// to wait for its lease to expire, and a mail then needs an operator.
@@ -24,9 +25,16 @@ pub(crate) fn task(name: &'static str, work: impl Future<Output = ()> + 'static)
     (name, work.boxed_local())
 }
 
-/// Runs the tasks until `until` completes. Attempts in flight then have `drain` to finish. Slower
-/// ones are aborted with an unknown outcome, which the next relay looks up. Recording attempts may
-/// wait for the database until the shutdown has lasted `limit`.
+/// How long shutdown waits for the relay. Both limits count from the start of the shutdown.
+#[derive(Clone, Copy, Default)]
+pub(super) struct ShutdownLimits {
+    /// Until then, attempts in flight may finish.
+    pub(super) attempts: Duration,
+    /// Until then, the recording of attempts may wait for the database.
+    pub(super) total: Duration,
+}
+
+/// Runs the metrics server, the relay and the loops until `until` completes, and then stops them.
 ///
 /// # Errors
 /// As soon as a task ends or panics. A restart is better than a process that does half its work.
@@ -34,60 +42,98 @@ pub(super) async fn run(
     until: impl Future<Output = io::Result<()>>,
     metrics: Option<Server>,
     relay: Option<Arc<Relay>>,
-    drain: Duration,
-    limit: Duration,
+    limits: ShutdownLimits,
     loops: Vec<Task>,
 ) -> io::Result<()> {
+    // No task is meant to end, so the result of each is the error message for that case.
     let mut tasks = JoinSet::new();
-    let (stop, stopped) = oneshot::channel::<()>();
-    let (drains, mut drained) = oneshot::channel::<()>();
-    let scrapes = metrics.as_ref().map(Server::handle);
+
+    let metrics_handle = metrics.as_ref().map(Server::handle);
     if let Some(server) = metrics {
         tasks.spawn_local(server.map(|ended| format!("the metrics server has ended: {ended:?}")));
     }
-    let relaying = relay
-        .clone()
-        .map(move |relay| relay.run(stopped.map(drop)).map(|()| drop(drains)));
-    if let Some(relaying) = relaying {
-        tasks.spawn_local(relaying.map(|()| "the relay has ended".to_owned()));
-    }
-    let begin =
-        |(name, task): Task| tasks.spawn_local(task.map(move |()| format!("{name} has ended")));
-    let loops: Vec<AbortHandle> = loops.into_iter().map(begin).collect();
+
+    let relay = relay.map(|relay| RunningRelay::start(relay, &mut tasks));
+
+    let loops: Vec<AbortHandle> = loops
+        .into_iter()
+        .map(|(name, work)| tasks.spawn_local(work.map(move |()| format!("{name} has ended"))))
+        .collect();
+
     let result = tokio::select! {
         result = until => result,
         Some(ended) = tasks.join_next() => return Err(io::Error::other(ended?)),
     };
-    drop(stop);
+
+    // A loop can be aborted at any point, but the relay may have a request in flight.
     loops.iter().for_each(AbortHandle::abort);
-    if tokio::time::timeout(drain, &mut drained).await.is_err() {
-        relay.inspect(|relay| relay.abort_attempts());
-        if tokio::time::timeout(MIN_RECORD_WAIT, &mut drained)
-            .await
-            .is_err()
-            && let Some(rest) = limit.checked_sub(drain + MIN_RECORD_WAIT)
-        {
-            log::warn!(
-                "shutdown is waiting for the database, to record the outcomes of delivery attempts"
-            );
-            let _ = tokio::time::timeout(rest, drained).await;
-        }
+    if let Some(relay) = relay {
+        relay.drain(limits).await;
     }
-    // Stopped last, so that the outcomes of the final attempts can still be scraped.
-    if let Some(scrapes) = scrapes {
-        scrapes.stop(false).await;
+
+    // The metrics stop last, so that the outcomes of the final attempts can still be scraped.
+    if let Some(metrics_handle) = metrics_handle {
+        metrics_handle.stop(false).await;
     }
+
     result
+}
+
+/// A relay whose task has started. On both channels, dropping the sender is the signal.
+struct RunningRelay {
+    relay: Arc<Relay>,
+    stop: oneshot::Sender<()>,
+    ended: oneshot::Receiver<()>,
+}
+
+impl RunningRelay {
+    fn start(relay: Arc<Relay>, tasks: &mut JoinSet<String>) -> RunningRelay {
+        let (stop, stopped) = oneshot::channel();
+        let (end, ended) = oneshot::channel();
+
+        let work = Arc::clone(&relay).run(stopped.map(drop));
+        tasks.spawn_local(work.map(|()| {
+            drop(end);
+            "the relay has ended".to_owned()
+        }));
+
+        RunningRelay { relay, stop, ended }
+    }
+
+    /// Stops the relay, and waits until it has recorded its attempts in flight.
+    async fn drain(mut self, limits: ShutdownLimits) {
+        drop(self.stop);
+        if timeout(limits.attempts, &mut self.ended).await.is_ok() {
+            return;
+        }
+
+        // Slower attempts end with an unknown outcome, which the next relay looks up.
+        self.relay.abort_attempts();
+        if timeout(MIN_RECORD_WAIT, &mut self.ended).await.is_ok() {
+            return;
+        }
+
+        // Only the database can still be holding the relay up.
+        let Some(rest) = limits.total.checked_sub(limits.attempts + MIN_RECORD_WAIT) else {
+            return;
+        };
+        log::warn!(
+            "shutdown is waiting for the database, to record the outcomes of delivery attempts"
+        );
+        let _ = timeout(rest, self.ended).await;
+    }
 }
 
 /// Waits for SIGTERM or SIGINT.
 pub(super) async fn stop_signal() -> io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+
     tokio::select! {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
     }
+
     log::info!("shutting down; draining work in flight");
     Ok(())
 }
@@ -111,15 +157,9 @@ mod tests {
             (Some(server), Vec::new(), "metrics"),
             (None, vec![cleaner], "panicked"),
         ] {
-            let running = run(
-                std::future::pending(),
-                server,
-                None,
-                Duration::ZERO,
-                Duration::ZERO,
-                loops,
-            );
-            let ended = tokio::time::timeout(Duration::from_mins(1), running)
+            let limits = ShutdownLimits::default();
+            let running = run(std::future::pending(), server, None, limits, loops);
+            let ended = timeout(Duration::from_mins(1), running)
                 .await
                 .expect("it stops");
             let message = ended.unwrap_err().to_string();

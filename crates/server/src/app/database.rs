@@ -20,16 +20,21 @@ pub fn wait_for_database(config: &Config) -> Result<(), OpenError> {
     if matches!(config.database, DatabaseUrl::Sqlite(_)) || config.database_wait.is_zero() {
         return Ok(());
     }
+
     let deadline = Instant::now() + config.database_wait;
     let mut last_logged = String::new();
     while let Err(error) = Db::open(&config.database) {
         if Instant::now() >= deadline {
             return Err(error);
         }
+
+        // The same error twice a second would flood the log.
         if error.to_string() != last_logged {
-            log::warn!(error:%, limit:% = humantime::format_duration(config.database_wait); "waiting for the database");
+            let limit = humantime::format_duration(config.database_wait);
+            log::warn!(error:%, limit:%; "waiting for the database");
             last_logged = error.to_string();
         }
+
         #[expect(clippy::disallowed_methods, reason = "nothing else runs yet")]
         thread::sleep(RETRY_INTERVAL);
     }
@@ -55,6 +60,7 @@ pub fn prepare_schema(
     if !config.migrate {
         return db::require_migrated(&config.database);
     }
+
     if let applied @ [.., latest] = migrate(&config.database)?.as_slice() {
         log::info!(migrations = applied.len(), latest:%; "migrated the database");
     }

@@ -1,33 +1,33 @@
-//! Assembles the service, for production and tests alike: opens the database, binds the addresses,
-//! and runs until shutdown.
+//! Assembles the service, for production and tests alike. [`App::build`] opens the database and
+//! binds the addresses, and [`App::run`] runs until shutdown.
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix_cors::Cors;
 use actix_web::dev::{Server, ServerHandle};
-use actix_web::middleware::from_fn;
-use actix_web::{HttpResponse, HttpServer, web};
+use actix_web::web;
 use futures_util::FutureExt;
 use futures_util::future::try_join;
 use order_service::access::api_key::{KeyError, last_use, session};
-use order_service::api::http::{limits, trace};
-use order_service::api::{self, AppState, Readiness};
-use order_service::config::{self, Config, CorsOrigins};
+use order_service::api::AppState;
+use order_service::config::Config;
 use order_service::connections::connectors::Gateways;
 use order_service::db::{self, Db, MigrateError, OpenError, Pools, Usage};
 use order_service::outbox::relay::Relay;
 use order_service::telemetry::metrics::{Metrics, PoolConnections, Role};
 use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 use crate::demo::{self, DemoKeys};
 
 pub(crate) mod background;
 mod database;
+mod servers;
 mod standalone_relay;
 
+use background::{ShutdownLimits, Task};
 pub use database::{migrate, migrate_unless_served, prepare_schema, wait_for_database};
 pub use standalone_relay::StandaloneRelay;
 
@@ -81,35 +81,32 @@ impl App {
     /// enabled.
     pub fn build(config: Config) -> Result<App, StartError> {
         let state = web::Data::new(AppState::open(config)?);
-        prepare_schema(&state.config, migrate)?;
-        if !state.config.key_sign_in {
-            end_sessions_of_keys(&state.config)?;
+        let config = &state.config;
+
+        prepare_schema(config, migrate)?;
+        if !config.key_sign_in {
+            end_sessions_of_keys(config)?;
         }
 
         let metrics = web::Data::new(metrics_of(&state.pools));
         metrics.add_role(Role::Api);
-        let relay = state.config.relay.then(|| {
-            metrics.add_role(Role::Relay);
-            let pool = state.pools.background.clone();
-            Arc::new(Relay::new(
-                &state.config,
-                pool,
-                metrics.clone().into_inner(),
-            ))
-        });
-        let (server, address) = serve(state.config.bind, state.clone(), metrics.clone())?;
-        let (metrics_server, metrics_address) = state
-            .config
-            .metrics_bind
-            .map(|bind| serve_metrics(bind, metrics.clone(), Arc::clone(&state.readiness)))
-            .transpose()?
-            .unzip();
-        // Last, because the keys would never be shown if a later step failed.
-        let demo = if state.config.demo_enabled() {
-            demo::create(&mut Db::open(&state.config.database)?)?
+
+        // Without a relay of its own, this process leaves its messages to `order-service relay`.
+        let relay = config
+            .relay
+            .then(|| new_relay(config, &state.pools, &metrics));
+
+        let (server, address) = servers::api(state.clone(), metrics.clone())?;
+        let (metrics_server, metrics_address) =
+            servers::metrics(config, metrics.clone(), Arc::clone(&state.readiness))?.unzip();
+
+        // The demo comes last, because its keys would never be shown if a later step failed.
+        let demo = if config.demo_enabled() {
+            demo::create(&mut Db::open(&config.database)?)?
         } else {
             None
         };
+
         Ok(App {
             server,
             metrics_server,
@@ -120,6 +117,51 @@ impl App {
             relay,
             metrics,
         })
+    }
+
+    /// Serves until SIGTERM, SIGINT or a stop through the handle, then shuts down gracefully.
+    pub async fn run(self) -> io::Result<()> {
+        let state = &self.state;
+
+        // Shops are polled for the webhooks that they sent while the service was down. With a
+        // relay, this process's inbox schedules these polls itself.
+        if self.relay.is_none() {
+            state.missed.write_all(&state.pools.writes).await;
+        }
+
+        let loops = self.loops();
+
+        let server = self.server.handle();
+        let (requests_end, requests_ended) = oneshot::channel::<()>();
+        let requests = self.server.inspect(|_| drop(requests_end));
+
+        // The port closes at the signal, so requests and delivery attempts drain concurrently.
+        let stop = stop_requests_at_signal(server, state, requests_ended);
+        let limits = ShutdownLimits {
+            attempts: state.config.drain.min(RELAY_DRAIN),
+            total: state.config.drain,
+        };
+        let work = background::run(stop, self.metrics_server, self.relay, limits, loops);
+
+        // The watch ends only if the SQLite file has been deleted or replaced.
+        let result = tokio::select! {
+            result = try_join(work, requests) => result.map(drop),
+            error = state.pools.watch() => Err(error),
+        };
+
+        write_before_exit(state).await;
+        result
+    }
+
+    /// Everything that runs beside the servers and the relay.
+    fn loops(&self) -> Vec<Task> {
+        let state = &self.state;
+
+        let mut loops = crate::api_loops(state, &self.metrics);
+        if let Some(relay) = &self.relay {
+            loops.extend(crate::feature_loops(&state.config, &state.pools, relay));
+        }
+        loops
     }
 
     /// The bound address of the API, with the actual port.
@@ -145,63 +187,50 @@ impl App {
     pub fn stop_handle(&self) -> ServerHandle {
         self.server.handle()
     }
+}
 
-    /// Serves until SIGTERM, SIGINT or a stop through the handle, then shuts down gracefully.
-    pub async fn run(self) -> io::Result<()> {
-        // With a relay, this process's inbox schedules these polls itself.
-        if self.relay.is_none() {
-            self.state.missed.write_all(&self.state.pools.writes).await;
-        }
-        let mut tasks = crate::api_loops(&self.state, &self.metrics);
-        if let Some(relay) = &self.relay {
-            tasks.extend(crate::feature_loops(
-                &self.state.config,
-                &self.state.pools,
-                relay,
-            ));
-        }
-        let drain = self.state.config.drain;
-        let (requests_end, requests_ended) = oneshot::channel::<()>();
-        let server = self.server.handle();
-        let requests = self.server.inspect(|_| drop(requests_end));
-        // Signals are handled only here. A server with its own handler could miss an early signal,
-        // and keep running without its relay.
-        let stop_requests = |()| {
-            drop(server.stop(true));
-            self.state.watch.stop();
-        };
-        // The port closes at the signal, so requests and delivery attempts drain concurrently.
-        let stop = async {
-            tokio::select! {
-                signal = background::stop_signal() => signal.map(stop_requests),
-                _ = requests_ended => Ok(()),
-            }
-        };
-        let work = background::run(
-            stop,
-            self.metrics_server,
-            self.relay,
-            drain.min(RELAY_DRAIN),
-            drain,
-            tasks,
-        );
-        let result = tokio::select! {
-            result = try_join(work, requests) => result.map(drop),
-            error = self.state.pools.watch() => Err(error),
-        };
-        // A frozen database must not delay the exit.
-        let used_keys =
-            tokio::time::timeout(self.state.config.pool_timeout, write_used_keys(&self.state));
-        // During a rolling deploy of a new secret, this process may have rejected webhooks after
-        // the new one polled the shop.
-        if let (Ok(Err(error)), ()) = tokio::join!(
-            used_keys,
-            self.state.missed.write_all(&self.state.pools.writes)
-        ) {
-            log::warn!(error:%; "cannot store when API keys were last used");
-        }
-        result
+/// Waits for SIGTERM or SIGINT, then closes the port and ends the long polls. Also returns if the
+/// requests have ended without a signal, after a stop through [`App::stop_handle`].
+///
+/// Signals are handled only here. A server with its own handler could miss an early signal, and
+/// keep running without its relay.
+async fn stop_requests_at_signal(
+    server: ServerHandle,
+    state: &AppState,
+    requests_ended: oneshot::Receiver<()>,
+) -> io::Result<()> {
+    tokio::select! {
+        signal = background::stop_signal() => signal?,
+        _ = requests_ended => return Ok(()),
     }
+
+    // The call itself begins the stop. Its future would only wait for the end.
+    drop(server.stop(true));
+    state.watch.stop();
+    Ok(())
+}
+
+/// Stores what this process has so far kept only in memory.
+async fn write_before_exit(state: &AppState) {
+    // A frozen database must not delay the exit.
+    let used_keys = timeout(state.config.pool_timeout, write_used_keys(state));
+
+    // During a rolling deploy of a new secret, this process may have rejected webhooks after the
+    // new one polled the shop.
+    let missed_webhooks = state.missed.write_all(&state.pools.writes);
+
+    let (used_keys, ()) = tokio::join!(used_keys, missed_webhooks);
+    if let Ok(Err(error)) = used_keys {
+        log::warn!(error:%; "cannot store when API keys were last used");
+    }
+}
+
+/// The relay of this process, which its metrics then name as one of its roles.
+fn new_relay(config: &Config, pools: &Pools, metrics: &web::Data<Metrics>) -> Arc<Relay> {
+    metrics.add_role(Role::Relay);
+
+    let pool = pools.background.clone();
+    Arc::new(Relay::new(config, pool, metrics.clone().into_inner()))
 }
 
 /// Deletes the sessions that began with an API key, so that switching that sign-in on again revives
@@ -236,11 +265,10 @@ pub(crate) async fn housekeeping(state: web::Data<AppState>) {
 /// How often polls are scheduled for shops whose webhooks were missed.
 const MISSED_TICK: Duration = Duration::from_secs(1);
 
+/// Schedules a poll of each shop from which this process has missed a webhook.
 pub(crate) async fn schedule_missed_polls(state: web::Data<AppState>) {
-    order_service::background::every("missed webhooks", MISSED_TICK, async || {
-        state.missed.write(&state.pools.writes).await
-    })
-    .await;
+    let work = async || state.missed.write(&state.pools.writes).await;
+    order_service::background::every("missed webhooks", MISSED_TICK, work).await;
 }
 
 async fn write_used_keys(state: &AppState) -> Result<(), db::DbError> {
@@ -248,92 +276,10 @@ async fn write_used_keys(state: &AppState) -> Result<(), db::DbError> {
     if used.is_empty() {
         return Ok(());
     }
-    state
-        .pools
-        .writes
-        .run(move |db| last_use::write(db, &used))
-        .await
-        .map(drop)
-}
 
-/// Open connections of the API. The systemd unit allows enough file descriptors for them.
-const MAX_CONNECTIONS: usize = 10_000;
-
-/// How long a new connection may take to send the head of its first request.
-const REQUEST_HEAD_TIMEOUT: Duration = Duration::from_secs(30);
-
-fn serve(
-    bind: SocketAddr,
-    state: web::Data<AppState>,
-    metrics: web::Data<Metrics>,
-) -> Result<(Server, SocketAddr), StartError> {
-    let workers = config::cores();
-    let drain = state.config.drain;
-    let keep_alive = state.config.keep_alive;
-    let gateways = web::Data::new(gateways(&state.config));
-    let identity_provider = web::Data::new(desk::Provider::of(&state.config));
-    let app = move || {
-        actix_web::App::new()
-            .app_data(state.clone())
-            .app_data(metrics.clone())
-            .app_data(gateways.clone())
-            .app_data(identity_provider.clone())
-            .wrap(from_fn(limits::limit_response_memory))
-            .wrap(from_fn(trace::middleware))
-            .configure(|service| crate::routes(service, cors(&state.config.cors_origins)))
-    };
-    let server = HttpServer::new(app)
-        .workers(workers)
-        .max_connections(MAX_CONNECTIONS / workers)
-        .client_request_timeout(REQUEST_HEAD_TIMEOUT)
-        .keep_alive(keep_alive)
-        .tcp_nodelay(true)
-        .shutdown_timeout(whole_seconds(drain))
-        .disable_signals()
-        .bind(bind)
-        .map_err(|error| StartError::Bind {
-            setting: "ORDERS_BIND",
-            address: bind,
-            error,
-        })?;
-    let address = server.addrs()[0];
-    Ok((server.run(), address))
-}
-
-/// Rounds up, because actix takes the shutdown timeout in whole seconds.
-fn whole_seconds(drain: Duration) -> u64 {
-    drain.as_secs() + u64::from(drain.subsec_nanos() > 0)
-}
-
-/// Serves `/metrics` and the probes.
-fn serve_metrics(
-    bind: SocketAddr,
-    metrics: web::Data<Metrics>,
-    readiness: Arc<Readiness>,
-) -> Result<(Server, SocketAddr), StartError> {
-    let app = move || {
-        actix_web::App::new()
-            .app_data(metrics.clone())
-            .route("/metrics", web::get().to(metrics_page))
-            .configure(|config| api::configure_probes(config, Arc::clone(&readiness).into()))
-    };
-    let server = HttpServer::new(app)
-        .workers(1)
-        .disable_signals()
-        .bind(bind)
-        .map_err(|error| StartError::Bind {
-            setting: "ORDERS_METRICS_BIND",
-            address: bind,
-            error,
-        })?;
-    let address = server.addrs()[0];
-    Ok((server.run(), address))
-}
-
-async fn metrics_page(metrics: web::Data<Metrics>) -> HttpResponse {
-    HttpResponse::Ok()
-        .content_type(Metrics::CONTENT_TYPE)
-        .body(metrics.render())
+    let pool = &state.pools.writes;
+    pool.run(move |db| last_use::write(db, &used)).await?;
+    Ok(())
 }
 
 fn metrics_of(pools: &Pools) -> Metrics {
@@ -346,39 +292,5 @@ fn connections_of(usage: Usage) -> PoolConnections {
         idle: usage.idle,
         in_use: usage.open - usage.idle,
         max: usage.max,
-    }
-}
-
-/// Allows and exposes the headers of the OpenAPI spec. Credentials are not allowed: every request
-/// carries its API key.
-fn cors(origins: &CorsOrigins) -> Cors {
-    let cors = Cors::default()
-        .allowed_methods(["GET", "HEAD", "POST", "PUT"])
-        .allowed_headers([
-            "authorization",
-            "content-type",
-            "idempotency-key",
-            "if-match",
-            "if-none-match",
-            "prefer",
-            "traceparent",
-            "tracestate",
-        ])
-        .expose_headers([
-            "etag",
-            "idempotency-expires",
-            "idempotency-key",
-            "idempotent-replayed",
-            "location",
-            "preference-applied",
-            "retry-after",
-            "x-trace-id",
-        ])
-        .max_age(3600);
-    match origins {
-        CorsOrigins::Any => cors.allow_any_origin().send_wildcard(),
-        CorsOrigins::These(origins) => origins
-            .iter()
-            .fold(cors, |cors, origin| cors.allowed_origin(origin)),
     }
 }

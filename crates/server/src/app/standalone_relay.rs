@@ -14,10 +14,10 @@ use order_service::config::Config;
 use order_service::connections::shop::Missed;
 use order_service::db::Pools;
 use order_service::outbox::relay::Relay;
-use order_service::telemetry::metrics::Role;
 use tokio::sync::oneshot;
 
-use super::{StartError, background, metrics_of, serve_metrics};
+use super::background::{self, ShutdownLimits};
+use super::{StartError, metrics_of, new_relay, servers};
 
 /// The standalone relay, ready to run. On SQLite it competes with the serving process for the write
 /// lock.
@@ -41,18 +41,12 @@ impl StandaloneRelay {
     pub fn build(config: Config) -> Result<StandaloneRelay, StartError> {
         let pools = Pools::single(&config.database, config.pool_timeout)?;
         let metrics = web::Data::new(metrics_of(&pools));
-        metrics.add_role(Role::Relay);
-        let relay = Arc::new(Relay::new(
-            &config,
-            pools.background.clone(),
-            metrics.clone().into_inner(),
-        ));
+        let relay = new_relay(&config, &pools, &metrics);
+
         let readiness = Arc::new(Readiness::new(&config, &pools));
-        let (metrics_server, metrics_address) = config
-            .metrics_bind
-            .map(|bind| serve_metrics(bind, metrics, readiness))
-            .transpose()?
-            .unzip();
+        let (metrics_server, metrics_address) =
+            servers::metrics(&config, metrics, readiness)?.unzip();
+
         Ok(StandaloneRelay {
             relay,
             metrics_server,
@@ -70,25 +64,29 @@ impl StandaloneRelay {
 
     /// Runs until SIGTERM or SIGINT, then drains the attempts in flight.
     pub async fn run(self) -> io::Result<()> {
-        let drain = self.config.drain;
-        let tasks = crate::feature_loops(&self.config, &self.pools, &self.relay);
+        let loops = crate::feature_loops(&self.config, &self.pools, &self.relay);
+
+        let (signal, signalled) = oneshot::channel::<()>();
+        let stop = background::stop_signal().inspect(|_| drop(signal));
+
+        // No port is closed during this shutdown, so the attempts may take all of its time.
+        let limits = ShutdownLimits {
+            attempts: self.config.drain,
+            total: self.config.drain,
+        };
+        let work = background::run(stop, self.metrics_server, Some(self.relay), limits, loops);
+
         // Another relay must repeat the shop polls that shutdown interrupts. They are rescheduled
         // before the drain as well as after it, because Docker may kill the process in between.
         let reschedule_polls = async || Missed::default().write_all(&self.pools.writes).await;
-        let (stops, stopped) = oneshot::channel::<()>();
-        let stop = background::stop_signal().inspect(|_| drop(stops));
-        let work = background::run(
-            stop,
-            self.metrics_server,
-            Some(self.relay),
-            drain,
-            drain,
-            tasks,
-        );
+        let reschedule_at_signal = signalled.then(|_| reschedule_polls());
+
+        // The watch ends only if the SQLite file has been deleted or replaced.
         let result = tokio::select! {
-            (result, ()) = join(work, stopped.then(|_| reschedule_polls())) => result,
+            (result, ()) = join(work, reschedule_at_signal) => result,
             error = self.pools.watch() => Err(error),
         };
+
         reschedule_polls().await;
         result
     }

@@ -133,11 +133,13 @@ fn run(command: Command) -> Result<ExitCode, CliError> {
         write!(stdout(), "{}", config::env_example())?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let config = Config::from_env()?;
     logging::init(&config);
     for warning in &config.warnings {
         log::warn!("{warning}");
     }
+
     if matches!(
         command,
         Command::Serve
@@ -151,6 +153,7 @@ fn run(command: Command) -> Result<ExitCode, CliError> {
     ) {
         connector::http::require_root_certificates()?;
     }
+
     match command {
         Command::Serve => serve(config)?,
         Command::Migrate(migrate) => return migrate::run(&config, &migrate),
@@ -177,6 +180,66 @@ fn run(command: Command) -> Result<ExitCode, CliError> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// `order-service serve`: the API, the desk and the background work, until a signal stops them.
+fn serve(config: Config) -> Result<(), CliError> {
+    let _export = start(&config)?;
+
+    until_stopped(async {
+        let app = App::build(config)?;
+
+        let address = app.address();
+        log::info!(
+            "serving http://{address}, documentation at http://{address}/docs/ \
+             and the desk at http://{address}/desk"
+        );
+        if let Some(address) = app.metrics_address() {
+            log::info!("metrics at http://{address}/metrics");
+        }
+        if let Some(keys) = app.demo() {
+            demo::print_first_steps(address, keys);
+        }
+
+        app.run().await?;
+
+        log::info!("stopped");
+        Ok(())
+    })
+}
+
+/// `order-service relay`: only the relay and the features' loops, until a signal stops them.
+fn relay(config: Config) -> Result<(), CliError> {
+    let _export = start(&config)?;
+    app::prepare_schema(&config, app::migrate_unless_served)?;
+
+    until_stopped(async {
+        let relay = StandaloneRelay::build(config)?;
+
+        log::info!("relay started");
+        if let Some(address) = relay.metrics_address() {
+            log::info!("metrics at http://{address}/metrics");
+        }
+
+        relay.run().await?;
+
+        log::info!("stopped");
+        Ok(())
+    })
+}
+
+/// The first steps of `serve` and `relay`. Spans are exported until the result is dropped.
+fn start(config: &Config) -> Result<Option<trace::Export>, CliError> {
+    log::info!(
+        version = VERSION, commit = COMMIT, database:% = config.database, tracing = config.tracing;
+        "starting"
+    );
+
+    raise_file_limit();
+    let export = start_tracing(config);
+    app::wait_for_database(config)?;
+
+    Ok(export)
+}
+
 /// One descriptor per client, plus the database and outbound connections. Matches the systemd unit.
 const OPEN_FILES: u64 = 16_384;
 
@@ -189,55 +252,15 @@ fn raise_file_limit() {
     }
 }
 
-/// The first steps of `serve` and `relay`. Spans are exported until the result is dropped.
-fn start(config: &Config) -> Result<Option<trace::Export>, CliError> {
-    log::info!(version = VERSION, commit = COMMIT, database:% = config.database, tracing = config.tracing; "starting");
-    raise_file_limit();
-    let export = config
-        .tracing
-        .then(trace::Export::start)
-        .transpose()
-        .unwrap_or_else(|error| {
-            log::warn!("tracing is off: {error}");
-            None
-        });
-    app::wait_for_database(config)?;
-    Ok(export)
-}
+/// Starts the export of spans, if it is switched on. The service also starts without it.
+fn start_tracing(config: &Config) -> Option<trace::Export> {
+    if !config.tracing {
+        return None;
+    }
 
-fn serve(config: Config) -> Result<(), CliError> {
-    let _export = start(&config)?;
-    until_stopped(async {
-        let app = App::build(config)?;
-        let address = app.address();
-        log::info!(
-            "serving http://{address}, documentation at http://{address}/docs/ and the desk at http://{address}/desk"
-        );
-        if let Some(address) = app.metrics_address() {
-            log::info!("metrics at http://{address}/metrics");
-        }
-        if let Some(keys) = app.demo() {
-            demo::print_first_steps(address, keys);
-        }
-        app.run().await?;
-        log::info!("stopped");
-        Ok(())
-    })
-}
-
-fn relay(config: Config) -> Result<(), CliError> {
-    let _export = start(&config)?;
-    app::prepare_schema(&config, app::migrate_unless_served)?;
-    until_stopped(async {
-        let relay = StandaloneRelay::build(config)?;
-        log::info!("relay started");
-        if let Some(address) = relay.metrics_address() {
-            log::info!("metrics at http://{address}/metrics");
-        }
-        relay.run().await?;
-        log::info!("stopped");
-        Ok(())
-    })
+    trace::Export::start()
+        .inspect_err(|error| log::warn!("tracing is off: {error}"))
+        .ok()
 }
 
 /// Runs `work`, then waits at most a second for blocking threads, which may be stuck on DNS.
@@ -247,7 +270,9 @@ fn until_stopped(work: impl Future<Output = Result<(), CliError>>) -> Result<(),
             .enable_all()
             .build()?,
     );
+
     let result = actix_web::rt::System::with_tokio_rt(|| Arc::clone(&runtime)).block_on(work);
+
     if let Some(runtime) = Arc::into_inner(runtime) {
         runtime.shutdown_timeout(Duration::from_secs(1));
     }
