@@ -177,7 +177,7 @@ async fn wait_for_change(
         return Ok(operation);
     }
 
-    // The attempts can take 100 kB, and thousands of requests may be waiting.
+    // The delivery's list of attempts can take 100 kB, and thousands of requests may be waiting.
     let StoredOperation { row, delivery } = operation;
     drop(delivery);
 

@@ -59,7 +59,7 @@ impl Command for CreateOrder {
 }
 
 /// Inserts an order and queues it for the ERP. Returns whether a message was queued: `false` if the
-/// tenant has no ERP.
+/// tenant works without an ERP (the kind `none`). An order waits for an ERP that is not set up yet.
 pub(super) fn write_order(
     tx: &mut Tx<'_>,
     order_id: &OrderId,

@@ -28,7 +28,7 @@ mod parse;
 
 use erp_cache::ErpCache;
 
-/// How often a transaction is tried when it loses a race with a concurrent one.
+/// How many times a transaction is tried when it loses a race with a concurrent one.
 const MAX_TRIES: u32 = 3;
 
 /// Executes commands.
@@ -129,6 +129,7 @@ impl Service {
         Prepared { request, command }: Prepared<C>,
         permit: Permit,
     ) -> Result<Outcome, Problem> {
+        // One try of the transaction. `with_retries` calls it below, on a database thread.
         let erps = Arc::clone(&self.erps);
         let transaction = move |db: &mut Db, request: &RequestContext, already_exists: bool| {
             let lock_wait = request.remaining_wait();
@@ -186,7 +187,7 @@ impl Service {
         let parsed = parse::payload::<C>(request).await?;
 
         let (tenant_id, client_id) = (&caller.tenant_id, &caller.client_id);
-        let request = RequestContext {
+        let context = RequestContext {
             tenant_id: tenant_id.clone(),
             client_id: client_id.clone(),
             command: C::SPEC.name,
@@ -200,7 +201,7 @@ impl Service {
             retention: self.retention,
         };
         Ok(Prepared {
-            request,
+            request: context,
             command: parsed.command,
         })
     }
@@ -286,6 +287,7 @@ fn with_retries(
         let may_retry = tries < MAX_TRIES;
 
         // A key that is past its retention is free again, even if the cleaner has not come by yet.
+        // If deleting it fails, that error takes the place of `ClaimStale`.
         if matches!(result, Err(DbError::ClaimStale)) {
             result = key_expiry::delete_expired_key(db, request).and(result);
         }

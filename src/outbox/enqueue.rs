@@ -53,7 +53,7 @@ pub fn cause<'a>(tx: &Tx<'a>) -> Cause<'a> {
 }
 
 /// Enqueues the export of an order that this command creates. Returns `false` and writes nothing if
-/// the tenant has no ERP.
+/// the tenant works without an ERP (the kind `none`).
 pub fn enqueue_order(
     db: &mut Db,
     cause: Cause<'_>,
@@ -193,7 +193,7 @@ pub fn payload(
 }
 
 /// Enqueues another export of a locked order that the ERP does not have, as its `ledger` is now.
-/// Returns `false` and writes nothing if the tenant has no ERP.
+/// Returns `false` and writes nothing if the tenant works without an ERP.
 pub fn enqueue_order_again(
     db: &mut Db,
     cause: Cause<'_>,

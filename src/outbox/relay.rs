@@ -1,8 +1,8 @@
 //! The relay delivers the messages of all tenants. Any number of relays can share one database.
 //!
-//! Everything it does to a queue goes through `Relay::tick`: one transaction that records the
-//! attempts that have finished, and leases the messages that may be sent next. A queue holds one
-//! tenant's messages for one destination.
+//! A queue holds one tenant's messages for one destination. The relay advances a queue with
+//! `Relay::tick`: one transaction that records the attempts that have finished, and leases the
+//! messages that may be sent next.
 //!
 //! Delivery is at least once, and takes effect once: the relay resends a message only when that is
 //! safe, or when an operator allows it. A message goes through six steps.
@@ -16,7 +16,7 @@
 //!    resends it where the destination deduplicates, or leaves the question to an operator.
 //! 4. **Send**, once. Each destination implements `Transport` in one file under `destination`.
 //! 5. **Plan.** `retry::plan` turns the result into the message's next state: waiting for
-//!    another attempt, final, or a dead letter.
+//!    another attempt, final, or a dead letter. It runs within the transaction of the next step.
 //! 6. **Record.** One transaction ([`record`]) stores the plan, updates the order and the operation
 //!    (`orders::transition`), and leases the next messages, which is step 2 again.
 //!
@@ -387,7 +387,7 @@ impl Relay {
             let _ = self.pool.run(renew).await;
 
             let finished = slice::from_ref(&attempt);
-            let Err(error) = self.tick(&queue, finished, Mode::Retry).await else {
+            let Err(error) = self.tick(&queue, finished, Mode::RecordAgain).await else {
                 return;
             };
 

@@ -1,4 +1,7 @@
 //! Remembers which tenants have an ERP, which saves a round trip per order.
+//!
+//! Only a tenant whose connection has the kind `none` has no ERP. One that has no connection yet is
+//! going to get an ERP, so its orders are queued.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -157,9 +157,8 @@ impl<T: Transport> Attempt<'_, T> {
             return Report::failed(Failure::NotDelivered(detail.to_owned()));
         }
 
-        // A lookup that found nothing does not clear an unknown outcome: the first request may
-        // still commit, or a proxy may have said "not found". Only the response to this request
-        // does.
+        // Send. Only the response to this request can clear an unknown outcome. A lookup that found
+        // nothing cannot: the first request may still commit, or a proxy may have said "not found".
         let deadline = self.deadline();
         let mut report = match self.transport.send(&self.message, deadline).await {
             Ok(receipt) => self.advance(receipt, deadline).await,
@@ -171,6 +170,7 @@ impl<T: Transport> Attempt<'_, T> {
         };
 
         // The destination may have rejected this request because it has accepted the earlier one.
+        // The rejection stands only if there is no reason to distrust it.
         if let (Err(failure), Some(window_end)) = (&report.result, window_end)
             && failure.kind() == FailureKind::Rejected
         {
@@ -208,6 +208,8 @@ impl<T: Transport> Attempt<'_, T> {
 
     /// Asks the destination whether it has the message. Continues if it is safe to send.
     async fn look_up(&self, window_end: Timestamp) -> ControlFlow<Report> {
+        // With `LookupThenSend`, the ERP rejects a duplicate itself. For any other, "not found"
+        // counts only after the settle window, in which the earlier request could still commit.
         let may_send_if_absent = self.verification == Verification::LookupThenSend
             || window_end <= self.leased.leased_at;
 

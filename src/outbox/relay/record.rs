@@ -43,7 +43,7 @@ pub(super) enum Mode {
     /// It also leases the next messages.
     RecordAndLease(LeasePolicy),
     /// It repeats a transaction that failed, and gives up quickly on a locked order.
-    Retry,
+    RecordAgain,
 }
 
 /// The result of [`commit_attempts`].
@@ -91,7 +91,7 @@ pub(super) fn commit_attempts(
             Mode::RecordAndLease(leasing) => {
                 Some((after.clone(), lease::take(db, &after, leasing, now)?))
             }
-            Mode::Record | Mode::Retry => None,
+            Mode::Record | Mode::RecordAgain => None,
         };
 
         breaker_change = Some((before, after));
@@ -114,7 +114,7 @@ fn lock_connection(
     let locked = connection::lock(db, &queue.tenant_id, queue.destination)?;
 
     // The short wait is meant for the orders, so it begins only after this lock.
-    if matches!(mode, Mode::Retry) {
+    if matches!(mode, Mode::RecordAgain) {
         db.wait_for_locks(RETRY_LOCK_WAIT)?;
     }
 
@@ -127,7 +127,8 @@ fn lock_connection(
 /// The finished attempts, divided by whether their results were written.
 struct Recorded<'a> {
     recorded: Vec<&'a FinishedAttempt>,
-    /// The ids of the messages whose lease another relay has taken over.
+    /// The ids of the messages that no longer have this relay's lease. Another relay has taken it
+    /// over, or the result is already stored, by a COMMIT whose response was lost.
     lost: Vec<String>,
 }
 
@@ -202,8 +203,8 @@ fn record(
     // Find out what follows for each order and its operation.
     let mut transitions = Vec::new();
     for (attempt, (leased, _, plan)) in batch.iter().zip(&plans) {
-        let is_late = !written.contains(&leased.message_id);
-        if is_late {
+        let has_lost_lease = !written.contains(&leased.message_id);
+        if has_lost_lease {
             if !write_late(db, attempt, plan, now)? {
                 continue;
             }
@@ -216,7 +217,7 @@ fn record(
         };
 
         // A retry leaves the operation as it is, unless a late result revives a dead letter.
-        if plan.state == State::Waiting && !is_late {
+        if plan.state == State::Waiting && !has_lost_lease {
             // A change that the shop has sent meanwhile can apply, if the ERP lacks the order.
             let erp_lacks_order = leased.kind.is_export() && plan.unknown_since.is_none();
             if erp_lacks_order {
@@ -354,8 +355,8 @@ fn write_late(
     plan: &RetryPlan,
     now: Timestamp,
 ) -> Result<bool, DbError> {
-    let is_only_proof = report.is_only_evidence && plan.unknown_since.is_none();
-    if !is_only_proof {
+    let is_certain = plan.unknown_since.is_none();
+    if !report.is_only_evidence || !is_certain {
         return Ok(false);
     }
 
