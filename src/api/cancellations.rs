@@ -12,17 +12,19 @@ use super::http::idempotent::{CommandResponse, Idempotent};
 use super::state::AppState;
 use crate::commands::create_cancellation::CreateCancellation;
 
-/// Record a cancellation in the ERP
+/// The ERP reports that its staff have cancelled a sale
 ///
-/// For an ERP whose staff have cancelled a sale. The order is cancelled at once, its reserved stock
-/// is released, and a connected shop is notified. The ERP gets no `order.cancelled`.
+/// The order is cancelled at once, its reserved stock is released, and a connected shop is notified.
+///
+/// **A shop calls `POST /v1/orders/{orderId}/cancel` instead.** This route sends the ERP no
+/// `order.cancelled`, so an ERP that has not cancelled the sale itself would still ship it.
 ///
 /// An order of which anything has shipped returns `OrderNotCancellable`.
 #[utoipa::path(
     post,
     path = "/v1/cancellations",
     operation_id = "cancellationsCreate",
-    tag = "orders",
+    tag = "ERP",
     params(IdempotencyHeaders),
     request_body(content = CreateCancellation, example = json!({"orderId": ORDER_ID})),
     responses(

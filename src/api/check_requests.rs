@@ -30,7 +30,7 @@ model::body! {
     }
 }
 
-/// Request checks of orders
+/// The ERP reports that sales have changed, and asks for checks
 ///
 /// For an ERP whose sales have changed. The service reads these sales before any others, usually
 /// within a second, and however old the orders are. Odoo is read in its next poll.
@@ -40,7 +40,7 @@ model::body! {
     post,
     path = "/v1/checks",
     operation_id = "checksRequest",
-    tag = "orders",
+    tag = "ERP",
     request_body(content = CheckRequestSchema, example = json!({"references": ["web/1001"]})),
     responses(
         (status = 202, description = "The checks are due.", body = ChecksRequested, example = example),

@@ -35,7 +35,7 @@ use crate::problem::{Code, Links};
     get,
     path = "/v1/orders/{orderId}/check",
     operation_id = "ordersCheck",
-    tag = "orders",
+    tag = "operator",
     params(("orderId" = String, Path, description = "The order id.")),
     responses((status = 200, description = "The last check.", body = CheckSchema, example = example), GetCheckErrors),
     security(("apiKey" = ["orders:read"])),

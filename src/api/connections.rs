@@ -24,7 +24,7 @@ use crate::id::TenantId;
     get,
     path = "/v1/connections",
     operation_id = "connectionsList",
-    tag = "operations",
+    tag = "operator",
     responses(
         (status = 200, description = "The connections.", body = Connections, example = connections_example),
         ListConnectionsErrors,

@@ -35,7 +35,7 @@ use crate::{db, mail};
     get,
     path = "/v1/orders/{orderId}/history",
     operation_id = "ordersHistory",
-    tag = "orders",
+    tag = "operator",
     params(("orderId" = String, Path, description = "The order id.")),
     responses((status = 200, description = "The history.", body = HistoryView, example = history_example), GetHistoryErrors),
     security(("apiKey" = ["operations:read"])),

@@ -48,7 +48,7 @@ use crate::problem::Links;
     get,
     path = "/v1/issues",
     operation_id = "issuesList",
-    tag = "issues",
+    tag = "operator",
     params(Paging),
     responses((status = 200, description = "A page of issues.", body = Page, example = page_example), ListIssuesErrors),
     security(("apiKey" = ["operations:read"])),
@@ -79,7 +79,7 @@ pub async fn list_issues(reader: Reader) -> Result<HttpResponse, ApiError> {
     post,
     path = "/v1/issues/{issueId}/resolve",
     operation_id = "issuesResolve",
-    tag = "issues",
+    tag = "operator",
     params(("issueId" = String, Path, description = "The `issueId` in `GET /v1/issues`."), IdempotencyHeaders),
     request_body(
         content = ResolveIssue,

@@ -35,7 +35,7 @@ use crate::problem::{Code, Links};
     post,
     path = "/v1/messages",
     operation_id = "messagesSend",
-    tag = "messages",
+    tag = "shop: emails",
     params(IdempotencyHeaders),
     request_body(
         content = SendMessage,
@@ -70,7 +70,7 @@ pub async fn send_message(
     get,
     path = "/v1/messages/{messageId}",
     operation_id = "messagesGet",
-    tag = "messages",
+    tag = "shop: emails",
     params(("messageId" = String, Path, description = "The message id.")),
     responses((status = 200, description = "The message.", body = MessageView, example = message_example), GetMessageErrors),
     security(("apiKey" = ["messages:read"])),

@@ -57,7 +57,7 @@ use delivery::{Delivery, ErpDelivery, MessageDelivery};
     get,
     path = "/v1/operations/{operationId}",
     operation_id = "operationsGet",
-    tag = "operations",
+    tag = "start here",
     params(
         ("operationId" = String, Path, description = "The operation id."),
         (
@@ -202,7 +202,7 @@ async fn wait_for_change(
     get,
     path = "/v1/operations",
     operation_id = "operationsList",
-    tag = "operations",
+    tag = "shop: orders",
     params(OperationFilters),
     responses(
         (
@@ -261,7 +261,7 @@ pub async fn list_operations(reader: Reader) -> Result<HttpResponse, ApiError> {
     post,
     path = "/v1/operations/{operationId}/retry",
     operation_id = "operationsRetry",
-    tag = "operations",
+    tag = "operator",
     params(("operationId" = String, Path, description = "The operation id."), IdempotencyHeaders),
     request_body(content = RetryOperation, example = json!({"reason": "The product now exists in the ERP."})),
     responses(
@@ -297,7 +297,7 @@ pub async fn retry_operation(
     post,
     path = "/v1/operations/{operationId}/resolve",
     operation_id = "operationsResolve",
-    tag = "operations",
+    tag = "operator",
     params(("operationId" = String, Path, description = "The operation id."), IdempotencyHeaders),
     request_body(
         content = ResolveOperation,

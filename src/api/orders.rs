@@ -63,7 +63,7 @@ use crate::problem::{Code, Links};
     post,
     path = "/v1/orders",
     operation_id = "ordersCreate",
-    tag = "orders",
+    tag = "start here",
     params(IdempotencyHeaders),
     request_body(
         content = CreateOrder,
@@ -136,7 +136,7 @@ pub async fn create_order(
     put,
     path = "/v1/orders/{orderId}",
     operation_id = "ordersPut",
-    tag = "orders",
+    tag = "shop: orders",
     params(
         ("orderId" = String, Path, description = "The order id.", min_length = 1, max_length = 255),
         IdempotencyHeaders,
@@ -171,7 +171,7 @@ pub async fn put_order(
     request.submit(&app).await
 }
 
-/// Cancel an order
+/// The shop cancels an order, also in the ERP
 ///
 /// If the ERP does not have the order, it is `cancelled` immediately, and a pending operation that
 /// created it fails with `OrderWithdrawn`. Otherwise the order is `cancelling` until the ERP
@@ -183,7 +183,7 @@ pub async fn put_order(
     post,
     path = "/v1/orders/{orderId}/cancel",
     operation_id = "ordersCancel",
-    tag = "orders",
+    tag = "shop: orders",
     params(("orderId" = String, Path, description = "The order id."), IdempotencyHeaders),
     request_body(content = CancelOrder, example = json!({"reason": "The customer changed their mind."})),
     responses(
@@ -204,7 +204,7 @@ pub async fn cancel_order(
     request.submit(&app).await
 }
 
-/// Hold an order
+/// The shop holds an order
 ///
 /// Stops the goods that have not left, for example during a fraud check, until the order is
 /// released. `links.operation` succeeds once the ERP has stopped them, and fails with
@@ -216,7 +216,7 @@ pub async fn cancel_order(
     post,
     path = "/v1/orders/{orderId}/hold",
     operation_id = "ordersHold",
-    tag = "orders",
+    tag = "shop: orders",
     params(("orderId" = String, Path, description = "The order id."), IdempotencyHeaders),
     request_body(content = HoldOrder, example = json!({})),
     responses(
@@ -232,7 +232,7 @@ pub async fn hold_order(
     request.submit(&app).await
 }
 
-/// Release an order
+/// The shop releases an order from its hold
 ///
 /// Ends the order's hold. Its goods ship unless they wait for another reason, such as a payment.
 /// `links.operation` succeeds once the ERP knows. An order that is not on hold stays as it is.
@@ -240,7 +240,7 @@ pub async fn hold_order(
     post,
     path = "/v1/orders/{orderId}/release",
     operation_id = "ordersRelease",
-    tag = "orders",
+    tag = "shop: orders",
     params(("orderId" = String, Path, description = "The order id."), IdempotencyHeaders),
     request_body(content = ReleaseOrder, example = json!({})),
     responses(
@@ -256,7 +256,7 @@ pub async fn release_order(
     request.submit(&app).await
 }
 
-/// Reopen an order
+/// The shop reopens a cancelled order
 ///
 /// Takes a cancellation back, also one that the ERP has declined. The ERP reopens its sale under the
 /// same reference, and an order that never reached the ERP is exported now. `links.operation`
@@ -268,7 +268,7 @@ pub async fn release_order(
     post,
     path = "/v1/orders/{orderId}/reopen",
     operation_id = "ordersReopen",
-    tag = "orders",
+    tag = "shop: orders",
     params(("orderId" = String, Path, description = "The order id."), IdempotencyHeaders),
     request_body(content = ReopenOrder, example = json!({})),
     responses(
@@ -284,7 +284,7 @@ pub async fn reopen_order(
     request.submit(&app).await
 }
 
-/// Report that nothing is left to ship
+/// The ERP reports that nothing is left to ship
 ///
 /// Sets `fulfilment` to `shipped` without a shipment, and notifies the shop. This is for an order of
 /// virtual products, or one that the warehouse has finished with less than was ordered.
@@ -295,7 +295,7 @@ pub async fn reopen_order(
     post,
     path = "/v1/orders/{orderId}/fulfil",
     operation_id = "ordersFulfil",
-    tag = "orders",
+    tag = "ERP",
     params(("orderId" = String, Path, description = "The order id."), IdempotencyHeaders),
     request_body(content = FulfilOrder, example = json!({})),
     responses(
@@ -320,7 +320,7 @@ pub async fn fulfil_order(
     get,
     path = "/v1/orders/{orderId}",
     operation_id = "ordersGet",
-    tag = "orders",
+    tag = "shop: orders",
     params(
         ("orderId" = String, Path, description = "The order id."),
         ("If-None-Match" = Option<String>, Header, nullable = false, description = "A cached `ETag`."),
@@ -374,7 +374,7 @@ pub async fn get_order(reader: Reader) -> Result<HttpResponse, ApiError> {
     get,
     path = "/v1/orders",
     operation_id = "ordersList",
-    tag = "orders",
+    tag = "shop: orders",
     params(OrderFilters),
     responses(
         (status = 200, description = "A page of orders.", body = Page, example = page_example),

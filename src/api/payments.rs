@@ -26,7 +26,7 @@ use crate::orders::rows::order::order_path;
 use crate::orders::rows::payment::{self, Payment};
 use crate::problem::{Code, Links};
 
-/// Record a payment
+/// The shop reports a payment
 ///
 /// Adds the payment to the order's `paidAmount` and queues it for the ERP.
 ///
@@ -40,7 +40,7 @@ use crate::problem::{Code, Links};
     post,
     path = "/v1/payments",
     operation_id = "paymentsCreate",
-    tag = "payments",
+    tag = "shop: payments and refunds",
     params(IdempotencyHeaders),
     request_body(
         content = CreatePayment,
@@ -66,7 +66,7 @@ pub async fn create_payment(
     request.submit(&app).await
 }
 
-/// Reverse a payment
+/// The shop reports that a payment was taken back
 ///
 /// Records a chargeback, a bounced direct debit, or that the payment was recorded by mistake. An
 /// order in any status accepts reversals.
@@ -83,7 +83,7 @@ pub async fn create_payment(
     post,
     path = "/v1/payments/{paymentId}/reverse",
     operation_id = "paymentsReverse",
-    tag = "payments",
+    tag = "shop: payments and refunds",
     params(("paymentId" = String, Path, description = "The payment id."), IdempotencyHeaders),
     request_body(
         content = ReversePayment,
@@ -114,7 +114,7 @@ pub async fn reverse_payment(
     get,
     path = "/v1/payments/{paymentId}",
     operation_id = "paymentsGet",
-    tag = "payments",
+    tag = "shop: payments and refunds",
     params(("paymentId" = String, Path, description = "The payment id.")),
     responses(
         (status = 200, description = "The payment.", body = PaymentSchema, example = payment_example),

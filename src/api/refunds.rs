@@ -33,7 +33,7 @@ use crate::orders::rows::refund::{self, Refund, RefundRow};
 use crate::orders::stored_ledger;
 use crate::problem::{Code, Links};
 
-/// Record a refund
+/// The shop reports a refund
 ///
 /// Adds the refund to the order's `refundedAmount`, and sends it to the ERP once the ERP has the
 /// order. It does not move any money. An order in any status accepts refunds.
@@ -53,7 +53,7 @@ use crate::problem::{Code, Links};
     post,
     path = "/v1/refunds",
     operation_id = "refundsCreate",
-    tag = "refunds",
+    tag = "shop: payments and refunds",
     params(IdempotencyHeaders),
     request_body(
         content = CreateRefund,
@@ -89,7 +89,7 @@ pub async fn create_refund(
     request.submit(&app).await
 }
 
-/// Say how a refund's money went back
+/// The shop reports how a refund's money went back
 ///
 /// Sets the refund's `returnedVia`, and can correct an earlier value. What the refund credits stays
 /// as it is.
@@ -105,7 +105,7 @@ pub async fn create_refund(
     post,
     path = "/v1/refunds/{refundId}/return",
     operation_id = "refundsReturn",
-    tag = "refunds",
+    tag = "shop: payments and refunds",
     params(("refundId" = String, Path, description = "The refund id."), IdempotencyHeaders),
     request_body(content = ReturnRefund, example = json!({"returnedVia": "bank"})),
     responses(
@@ -121,7 +121,7 @@ pub async fn return_refund(
     request.submit(&app).await
 }
 
-/// Withdraw a refund
+/// The shop withdraws a refund
 ///
 /// Takes back a refund that was recorded by mistake, or that the shop has deleted. The ERP cancels
 /// its credit note, and ships its goods after all. `links.operation` succeeds once the ERP has done
@@ -133,7 +133,7 @@ pub async fn return_refund(
     post,
     path = "/v1/refunds/{refundId}/withdraw",
     operation_id = "refundsWithdraw",
-    tag = "refunds",
+    tag = "shop: payments and refunds",
     params(("refundId" = String, Path, description = "The refund id."), IdempotencyHeaders),
     request_body(content = WithdrawRefund, example = json!({})),
     responses(
@@ -157,7 +157,7 @@ pub async fn withdraw_refund(
     get,
     path = "/v1/refunds/{refundId}",
     operation_id = "refundsGet",
-    tag = "refunds",
+    tag = "shop: payments and refunds",
     params(("refundId" = String, Path, description = "The refund id.")),
     responses(
         (status = 200, description = "The refund.", body = RefundSchema, example = refund_example),

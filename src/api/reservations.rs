@@ -38,7 +38,7 @@ use crate::stock::reservation::{self, ReservationState};
     post,
     path = "/v1/reservations",
     operation_id = "reservationsCreate",
-    tag = "reservations",
+    tag = "shop: stock",
     params(IdempotencyHeaders),
     request_body(
         content = CreateReservation,
@@ -75,7 +75,7 @@ pub async fn create_reservation(
     post,
     path = "/v1/reservations/{reservationId}/release",
     operation_id = "reservationsRelease",
-    tag = "reservations",
+    tag = "shop: stock",
     params(("reservationId" = String, Path, description = "The reservation id."), IdempotencyHeaders),
     request_body(content = ReleaseReservation, example = json!({})),
     responses(
@@ -98,7 +98,7 @@ pub async fn release_reservation(
     get,
     path = "/v1/reservations/{reservationId}",
     operation_id = "reservationsGet",
-    tag = "reservations",
+    tag = "shop: stock",
     params(("reservationId" = String, Path, description = "The reservation id.")),
     responses(
         (status = 200, description = "The reservation.", body = ReservationView, example = reservation_example),

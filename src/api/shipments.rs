@@ -28,7 +28,7 @@ use crate::orders::rows::order::order_path;
 use crate::orders::rows::shipment::{self, Shipment, ShipmentRow};
 use crate::problem::{Code, Links};
 
-/// Record a shipment
+/// The ERP reports a shipment
 ///
 /// Adds the shipment to the order and updates its `fulfilment` (`open`, `partly` or `shipped`).
 /// Without `items`, the shipment contains everything that is still open. An order in any status
@@ -45,7 +45,7 @@ use crate::problem::{Code, Links};
     post,
     path = "/v1/shipments",
     operation_id = "shipmentsCreate",
-    tag = "shipments",
+    tag = "ERP",
     params(IdempotencyHeaders),
     request_body(
         content = CreateShipment,
@@ -81,7 +81,7 @@ pub async fn create_shipment(
     request.submit(&app).await
 }
 
-/// Replace a shipment's tracking data
+/// The ERP reports new tracking data for a shipment
 ///
 /// Replaces the carrier, tracking number, tracking URL and shipping time. Omitted fields are
 /// cleared. If anything changed, the order gets a new `ETag` and a connected shop is notified.
@@ -93,7 +93,7 @@ pub async fn create_shipment(
     put,
     path = "/v1/shipments",
     operation_id = "shipmentsTrack",
-    tag = "shipments",
+    tag = "ERP",
     params(IdempotencyHeaders),
     request_body(
         content = TrackShipment,
@@ -125,7 +125,7 @@ pub async fn track_shipment(
     get,
     path = "/v1/shipments/{shipmentId}",
     operation_id = "shipmentsGet",
-    tag = "shipments",
+    tag = "shop: orders",
     params(("shipmentId" = String, Path, description = "The shipment id.")),
     responses(
         (status = 200, description = "The shipment.", body = ShipmentSchema, example = shipment_example),

@@ -29,7 +29,7 @@ error_responses! {
     ];
 }
 
-/// Receive a shop's webhook
+/// A connected shop reports a change with its own webhook
 ///
 /// Called by a shop, not by API clients; `order-service shop set` prints the URL. The request is
 /// authenticated by the shop's signature instead of an API key. The event is stored before the 200
@@ -38,7 +38,7 @@ error_responses! {
     post,
     path = "/v1/shops/{path}",
     operation_id = "shopsReceive",
-    tag = "shops",
+    tag = "shop: orders",
     params(
         ("path" = String, Path, description = "The shop's unguessable URL segment."),
         ("X-WC-Webhook-Signature" = String, Header, description = "The Base64 HMAC-SHA256 of the body."),

@@ -21,7 +21,7 @@ use crate::db::{self, Cursor};
 use crate::problem::{Code, Links};
 use crate::stock::{self, Level};
 
-/// Set the stock of a SKU
+/// The ERP reports the stock of a SKU
 ///
 /// Replaces the on-hand quantity, which cannot be less than the reserved quantity. An ERP reports
 /// its figure with `asOf`, and that is never rejected. A SKU has 1 to 255 Unicode characters.
@@ -29,7 +29,7 @@ use crate::stock::{self, Level};
     put,
     path = "/v1/stock/{sku}",
     operation_id = "stockPut",
-    tag = "stock",
+    tag = "ERP",
     params(
         ("sku" = String, Path, description = "The SKU, percent-encoded.", max_length = 255, example = "ABC"),
         IdempotencyHeaders,
@@ -56,7 +56,7 @@ pub async fn put_stock(
     request.submit(&app).await
 }
 
-/// Set the stock of many SKUs
+/// The ERP reports the stock of many SKUs
 ///
 /// Sets up to 1,000 SKUs in one transaction, each by the rules of `PUT /v1/stock/{sku}`. If one item
 /// is rejected, no stock changes, and `details` points at that item. Other SKUs keep their stock.
@@ -64,7 +64,7 @@ pub async fn put_stock(
     put,
     path = "/v1/stock",
     operation_id = "stockPutLevels",
-    tag = "stock",
+    tag = "ERP",
     params(IdempotencyHeaders),
     request_body(
         content = PutStockLevels,
@@ -94,7 +94,7 @@ pub async fn put_stock_levels(
     get,
     path = "/v1/stock/{sku}",
     operation_id = "stockGet",
-    tag = "stock",
+    tag = "shop: stock",
     params(("sku" = String, Path, description = "The SKU, percent-encoded.", max_length = 255, example = "ABC")),
     responses((status = 200, description = "The stock level.", body = StockView, example = stock_example), GetStockErrors),
     security(("apiKey" = ["stock:read"])),
@@ -118,7 +118,7 @@ pub async fn get_stock(reader: Reader) -> Result<HttpResponse, ApiError> {
     get,
     path = "/v1/stock",
     operation_id = "stockList",
-    tag = "stock",
+    tag = "shop: stock",
     params(StockFilters),
     responses((status = 200, description = "A page of levels.", body = StockPage, example = page_example), ListStockErrors),
     security(("apiKey" = ["stock:read"])),

@@ -4,7 +4,7 @@ window.onload = () => {
   const key = Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
   const orders = crypto.getRandomValues(new Uint32Array(1))[0].toString();
 
-  // Keeps the behaviour table, the Authorize button and the first endpoint on the first screen.
+  // Keeps the behaviour table, the Authorize button and the first two routes on the first screen.
   const documented = ".responses-table:not(.live-responses-table) tr.response";
   document.head.appendChild(document.createElement("style")).textContent = `
     .swagger-ui .info { margin: 24px 0 16px; }
@@ -12,6 +12,7 @@ window.onload = () => {
     .swagger-ui .info table td:first-of-type { padding-right: 16px; }
     .swagger-ui .info summary { margin: 14px 0; cursor: pointer; font-size: 14px; color: #4990e2; }
     .swagger-ui .scheme-container { padding: 12px 0; }
+    .swagger-ui .filter .operation-filter-input { margin: 0; }
 
     /* A documented response shows only its description until it is clicked. The 409 keeps its
        example, because that shows what a conflict looks like. */
@@ -30,8 +31,18 @@ window.onload = () => {
   let executeButton;
   document.addEventListener("click", ({ target }) => (executeButton = target.closest(".btn.execute")), { capture: true });
 
-  // Within a path, the command comes before the read.
-  const sortKey = (operation) => `${operation.get("path")} ${operation.get("method") === "get" ? 1 : 0}`;
+  // Within a group, the commands come before the reads.
+  const sortKey = (operation) => `${operation.get("method") === "get" ? 1 : 0} ${operation.get("path")} ${operation.get("method")}`;
+
+  // Swagger UI's own filter searches only the names of the groups, so "cancel" would find nothing.
+  const opsFilter = (groups, phrase) => {
+    const matches = (route, group) =>
+      `${group} ${route.get("path")} ${route.getIn(["operation", "summary"])}`.toLowerCase().includes(phrase.toLowerCase());
+
+    return groups
+      .map((content, group) => content.update("operations", (routes) => routes.filter((route) => matches(route, group))))
+      .filter((content) => content.get("operations").size > 0);
+  };
 
   // A gateway may publish the service under a path prefix.
   const prefix = new URL("..", location.href).pathname.slice(0, -1);
@@ -43,6 +54,10 @@ window.onload = () => {
     tryItOutEnabled: true,
     persistAuthorization: true,
     displayRequestDuration: true,
+    // Folds the list of schemas.
+    defaultModelsExpandDepth: 0,
+    filter: true,
+    plugins: [() => ({ fn: { opsFilter } })],
     operationsSorter: (a, b) => (sortKey(a) < sortKey(b) ? -1 : 1),
     // Scrolls "Execute" to the top, so that the response appears right below it. Doing this on the
     // click would hide the form's validation errors.

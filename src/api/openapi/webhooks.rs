@@ -148,11 +148,14 @@ fn optional_erp_events(schemas: &mut Schemas) -> [Event; 6] {
     [
         Event::new(
             "order.amended",
-            "To the ERP, with `--accepts`: the order has changed. `previous` is the order before",
+            "To the ERP, if it accepts this: the order has changed",
             |body| {
                 let releases_hold = boolean("Whether the change lets goods ship that have waited.");
+                let mut previous = order.clone();
+                "The order before the change.".clone_into(&mut previous.description);
+
                 with_order(body)
-                    .property("previous", order.clone())
+                    .property("previous", previous)
                     .required("previous")
                     .property("releasesHold", releases_hold)
                     .required("releasesHold")
@@ -160,17 +163,17 @@ fn optional_erp_events(schemas: &mut Schemas) -> [Event; 6] {
         ),
         Event::new(
             "order.held",
-            "To the ERP, with `--accepts`: the order may not ship for now",
+            "To the ERP, if it accepts this: the order may not ship for now",
             with_order,
         ),
         Event::new(
             "order.released",
-            "To the ERP, with `--accepts`: the order may ship",
+            "To the ERP, if it accepts this: the order may ship",
             with_order,
         ),
         Event::new(
             "order.reopened",
-            "To the ERP, with `--accepts`: a cancellation is taken back",
+            "To the ERP, if it accepts this: a cancellation is taken back",
             |body| {
                 let held = boolean("Whether the order still waits for its first payment.");
                 with_order(body).property("held", held).required("held")
@@ -178,12 +181,12 @@ fn optional_erp_events(schemas: &mut Schemas) -> [Event; 6] {
         ),
         Event::new(
             "refund.withdrawn",
-            "To the ERP, with `--accepts`: a refund is taken back, perhaps one that never arrived",
+            "To the ERP, if it accepts this: a refund is taken back, perhaps one that never arrived",
             |body| with_order(with_refunds(schemas, body)),
         ),
         Event::new(
             "payment.reversed",
-            "To the ERP, with `--accepts`: a payment is taken back, as by a chargeback",
+            "To the ERP, if it accepts this: a payment is taken back, as by a chargeback",
             |body| {
                 with_order(body)
                     .property("reversal", reversal)
@@ -191,6 +194,7 @@ fn optional_erp_events(schemas: &mut Schemas) -> [Event; 6] {
             },
         ),
     ]
+    .map(|event| event.only_with("erp set --accepts"))
 }
 
 /// The schema of [`DesiredState`](connector::erp::DesiredState).
@@ -317,9 +321,10 @@ fn shop_events(schemas: &mut Schemas) -> [Event; 4] {
         ),
         Event::new(
             "order.rejected",
-            "To the shop, with `shop notify --rejections`: the ERP rejected the order",
+            "To the shop, if it accepts this: the ERP rejected the order",
             with_rejection_fields,
-        ),
+        )
+        .only_with("shop notify --rejections"),
     ]
 }
 
@@ -388,7 +393,9 @@ fn snapshot(schemas: &mut Schemas, name: &str, table: &Object) -> Ref {
 
 struct Event {
     kind: &'static str,
+    /// Plain text, because Swagger UI renders no Markdown in a title.
     summary: &'static str,
+    description: String,
     body: ObjectBuilder,
 }
 
@@ -414,8 +421,16 @@ impl Event {
         Event {
             kind,
             summary,
+            description: DELIVERY.to_owned(),
             body: add_fields(object("A webhook event.", common)),
         }
+    }
+
+    /// Names the command-line option without which the event is not sent.
+    fn only_with(mut self, option: &str) -> Event {
+        self.description =
+            format!("Sent only if it is turned on with `order-service {option}`.\n\n{DELIVERY}");
+        self
     }
 
     fn into_operation(self) -> Operation {
@@ -424,7 +439,7 @@ impl Event {
         let operation = OperationBuilder::new()
             .operation_id(Some(self.kind))
             .summary(Some(self.summary))
-            .description(Some(DELIVERY))
+            .description(Some(self.description))
             .parameters(Some(signature_headers()))
             .request_body(Some(body.required(Some(Required::True)).build()))
             .security(SecurityRequirement::default());

@@ -8,8 +8,8 @@ import time
 import uuid
 
 from order_client import AuthenticatedClient
-from order_client.api.operations import operations_get
-from order_client.api.orders import orders_create, orders_get, orders_put
+from order_client.api.shop_orders import orders_get, orders_put
+from order_client.api.start_here import operations_get, orders_create
 from order_client.models import OrderAccepted, OrderInput, OrderLineInput, OrderSaved
 
 client = AuthenticatedClient(base_url=os.environ["URL"], token=os.environ["KEY"], raise_on_unexpected_status=True)

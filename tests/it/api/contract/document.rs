@@ -145,6 +145,42 @@ fn a_generated_client_may_omit_defaults_and_can_read_the_order_id() {
     );
 }
 
+/// A group that the spec does not list would appear last in Swagger UI, without a description.
+#[test]
+fn every_route_is_in_one_listed_group_and_the_two_main_routes_come_first() {
+    let document = made();
+    let groups = document["tags"].as_array().expect("the spec has tags");
+
+    let mut first_routes = BTreeSet::new();
+    for (method, path, operation) in operations(&document) {
+        let position = groups
+            .iter()
+            .position(|group| operation["tags"] == json!([group["name"]]))
+            .unwrap_or_else(|| panic!("{method} {path} has the tags {}", operation["tags"]));
+
+        if position == 0 {
+            first_routes.insert(format!("{method} {path}"));
+        }
+    }
+
+    assert_eq!(
+        Vec::from_iter(first_routes),
+        ["GET /v1/operations/{operationId}", "POST /v1/orders"]
+    );
+}
+
+/// Swagger UI renders no Markdown in a title.
+#[test]
+fn titles_are_plain_text() {
+    let document = made();
+    let webhooks = json!({ "paths": document["webhooks"] });
+
+    for (method, path, operation) in [operations(&document), operations(&webhooks)].concat() {
+        let title = operation["summary"].as_str().expect("it has a title");
+        assert!(!title.contains('`'), "{method} {path}: {title}");
+    }
+}
+
 #[test]
 fn common_errors_are_defined_once() {
     let document = made();
