@@ -126,7 +126,6 @@ pub fn spec(config: &Config) -> Value {
         document_idempotency(operation, command, &ttl);
         document_successes(operation, &reads);
     }
-    declare_ids_of_in_progress(&mut spec, &reads);
     let shared_parameters = spec["components"]["parameters"].clone();
     for operation in values_mut(&mut spec["paths"]).flat_map(values_mut) {
         document_common_parts(operation, &shared_parameters);
@@ -223,21 +222,6 @@ fn document_successes(operation: &mut Value, reads: &[(String, String)]) {
                 let parameters = json!({ parameter: format!("$response.body#/{parameter}") });
                 response["links"][read] = json!({ "operationId": read, "parameters": parameters });
             }
-        }
-    }
-}
-
-/// Declares the id of each resource as an optional field of the 202. A generated client has one type
-/// for all 2xx responses, and could otherwise not read `orderId` from a 201 either.
-fn declare_ids_of_in_progress(spec: &mut Value, reads: &[(String, String)]) {
-    let fields = &mut spec["components"]["schemas"]["InProgress"]["properties"];
-
-    for (id_field, _) in reads {
-        if fields.get(id_field).is_none() {
-            fields[id_field] = json!({
-                "type": "string",
-                "description": "Absent from a 202. The response to a committed command has it.",
-            });
         }
     }
 }

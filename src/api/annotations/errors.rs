@@ -9,9 +9,9 @@ use utoipa::openapi::example::ExampleBuilder;
 use utoipa::openapi::schema::{ArrayBuilder, ObjectBuilder, SchemaType, Type};
 use utoipa::openapi::{Components, ContentBuilder, Ref, RefOr, Response, ResponseBuilder};
 
-use super::examples::{KEY, OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TRACE_ID};
+use super::examples::{KEY, OPERATION_PATH, ORDER_ID, ORDER_PATH, TRACE_ID};
 use super::headers::ResponseHeader;
-use super::schemas::{Schemas, integer, links, object, one_of, open_enum, operation_id, text};
+use super::schemas::{Schemas, integer, links, object, open_enum, text};
 use crate::api::http::error::PROBLEM_JSON;
 use crate::idempotency::difference;
 use crate::problem::{CATALOGUE, Code, Links, Problem, Storage};
@@ -129,7 +129,7 @@ pub fn add_components(components: &mut Components, schemas: &mut Schemas) {
     }
     components
         .responses
-        .insert("InProgress".to_owned(), in_progress(schemas).into());
+        .insert("InProgress".to_owned(), in_progress().into());
     for entry in CATALOGUE
         .iter()
         .filter(|entry| !WITHOUT_OPERATION.contains(&entry.code))
@@ -211,26 +211,17 @@ fn with_headers(response: ResponseBuilder, headers: &[ResponseHeader]) -> Respon
 }
 
 /// The 202 that replaces 409 `IdempotencyKeyInProgress` for a client that asks for it.
-fn in_progress(schemas: &mut Schemas) -> ResponseBuilder {
-    let schema = schemas.named("InProgress", |_| {
-        let fields = [
-            (
-                "status",
-                one_of(&["processing"], "Always `processing`.").into(),
-            ),
-            ("operationId", operation_id().into()),
-            ("links", links(&["operation"]).into()),
-        ];
-        object("Another request with this key is in progress.", fields)
-    });
-    let example = json!({ "status": "processing", "operationId": OPERATION_ID, "links": { "operation": OPERATION_PATH } });
-    let response = ResponseBuilder::new()
-        .description(
-            "Only with `Prefer: respond-async`: another request with this key is still in progress. It is **not \
-             committed** and may roll back, so retry with the same key after `Retry-After`. The operation is 404 \
-             until it commits.",
-        )
-        .content("application/json", ContentBuilder::new().schema(Some(schema)).example(Some(example)).build());
+///
+/// Its body is described in words. A generated client has one type for all 2xx bodies, so a schema
+/// here would make `orderId` optional for every client, although only those that opt in get a 202.
+fn in_progress() -> ResponseBuilder {
+    let response = ResponseBuilder::new().description(
+        "Only with `Prefer: respond-async`: another request with this key is still in progress. It is **not \
+         committed** and may roll back, so retry with the same key after `Retry-After`. The operation is 404 \
+         until it commits.\n\n\
+         The JSON body has only `status` (always `processing`), `operationId` and `links.operation`. A client \
+         that sends this preference must check the status code before it reads the id of a resource.",
+    );
     let headers = [
         ResponseHeader::IdempotencyKey,
         ResponseHeader::RetryAfter,

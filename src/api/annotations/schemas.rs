@@ -141,6 +141,7 @@ impl Schemas {
         // In a request, `null` is the same as absent.
         let nullable = form == Form::Input && field.presence != Presence::Required;
         let shape = Shape {
+            name: field.name,
             form,
             nullable,
             doc: Some(field.doc),
@@ -198,6 +199,7 @@ impl Schemas {
                     .additional_properties(Some(AdditionalProperties::FreeForm(true)))
                     .into()
             }
+            Kind::Token(tokens) if shape.nullable => nullable_enum(tokens, shape, default),
             _ => with_default(scalar(kind, shape), shape, default).into(),
         }
     }
@@ -214,6 +216,19 @@ fn with_default(schema: ObjectBuilder, shape: Shape, default: Option<Value>) -> 
     schema.description(Some(format!("{doc} The default is `{default}`.")))
 }
 
+/// An enumeration or `null`, as two alternatives. If `null` were one of the values,
+/// `openapi-python-client` would generate three enums. It names the one enum after the title.
+fn nullable_enum(tokens: &[&str], shape: Shape, default: Option<Value>) -> RefOr<Schema> {
+    let values = one_of(tokens, shape.doc.unwrap_or_default()).title(Some(shape.name));
+    let values = with_default(values, shape, default).build();
+
+    OneOfBuilder::new()
+        .description(values.description.clone())
+        .item(Schema::Object(values))
+        .item(ObjectBuilder::new().schema_type(Type::Null))
+        .into()
+}
+
 /// The derived schema of a struct, to add fields to.
 pub fn of_struct<T: PartialSchema>() -> ObjectBuilder {
     let RefOr::T(Schema::Object(object)) = T::schema() else {
@@ -225,6 +240,7 @@ pub fn of_struct<T: PartialSchema>() -> ObjectBuilder {
 /// The context in which a field's schema is built.
 #[derive(Clone, Copy)]
 struct Shape {
+    name: &'static str,
     form: Form,
     nullable: bool,
     doc: Option<&'static str>,
@@ -272,12 +288,7 @@ fn scalar(kind: &Kind, shape: Shape) -> ObjectBuilder {
             .min_length(Some(*min).filter(|min| *min > 0))
             .max_length(Some(*max)),
         Kind::Token(tokens) if !is_input => open_enum(tokens, shape.doc.unwrap_or_default()),
-        Kind::Token(tokens) => {
-            let null = shape.nullable.then_some(Value::Null);
-            text.enum_values(Some(
-                tokens.iter().map(|token| Value::from(*token)).chain(null),
-            ))
-        }
+        Kind::Token(tokens) => text.enum_values(Some(tokens.iter().copied())),
         Kind::Decimal(rule) if is_input => decimal(
             text.schema_type(shape.one_of_types(vec![Type::Number, Type::String])),
             *rule,
@@ -430,7 +441,7 @@ pub fn integer(doc: &str) -> ObjectBuilder {
 }
 
 /// The id of an operation.
-pub fn operation_id() -> ObjectBuilder {
+fn operation_id() -> ObjectBuilder {
     text("The operation that tracks this command.").pattern(Some("^op_[0-9a-f]{32}$"))
 }
 

@@ -46,8 +46,8 @@ const created = await client.POST("/v1/orders", {
   params: { header: { "Idempotency-Key": crypto.randomUUID() } },
   body: order,
 });
-if (!created.data?.orderId) fail("the order was not created", created.error);
-const orderId = created.data.orderId;
+if (!created.data) fail("the order was not created", created.error);
+const orderId: string = created.data.orderId;
 await waitForErp(created.data.operationId);
 
 const exported = await read(orderId);
@@ -55,7 +55,7 @@ if (exported.stored.status !== "confirmed") fail("the order was not exported", e
 
 const edited = await client.PUT("/v1/orders/{orderId}", {
   params: { path: { orderId }, header: { "Idempotency-Key": crypto.randomUUID(), "If-Match": exported.etag } },
-  body: { ...order, items: [{ sku: "ABC", qty: 3 }] },
+  body: { ...order, items: [{ kind: "product", sku: "ABC", qty: 3 }] },
 });
 if (!edited.data) fail("the order was not edited", edited.error);
 await waitForErp(edited.data.operationId);
@@ -70,5 +70,7 @@ export const laterCode: Problem["error"] = "AddedInALaterRelease";
 
 // @ts-expect-error: an order needs lines.
 export const empty: Order = { customerId: "cus_123", currency: "EUR" };
+// @ts-expect-error: a line has one of the listed kinds.
+export const unknownKind: Order = { ...order, items: [{ kind: "gadget", qty: 1 }] };
 // @ts-expect-error: unknown fields are rejected.
 export const unknown: Order = { ...order, colour: "red" };

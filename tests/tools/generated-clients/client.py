@@ -10,7 +10,7 @@ import uuid
 from order_client import AuthenticatedClient
 from order_client.api.shop_orders import orders_get, orders_put
 from order_client.api.start_here import operations_get, orders_create
-from order_client.models import OrderAccepted, OrderInput, OrderLineInput, OrderSaved
+from order_client.models import OrderAccepted, OrderInput, OrderLineInput, OrderLineInputKind, OrderSaved
 
 client = AuthenticatedClient(base_url=os.environ["URL"], token=os.environ["KEY"], raise_on_unexpected_status=True)
 
@@ -20,7 +20,7 @@ def order(qty):
         channel="web",
         external_order_id="1001",
         customer_id="cus_123",
-        items=[OrderLineInput(sku="ABC", qty=qty)],
+        items=[OrderLineInput(kind=OrderLineInputKind.PRODUCT, sku="ABC", qty=qty)],
         currency="EUR",
     )
 

@@ -137,12 +137,35 @@ fn a_generated_client_may_omit_defaults_and_can_read_the_order_id() {
         .is_some_and(|text| text.ends_with(r#"The default is `"C62"`."#));
     assert!(states_default, "{unit}");
 
-    let in_progress = &schemas["InProgress"];
-    assert_eq!(in_progress["properties"]["orderId"]["type"], "string");
+    // A generated client has one type for all 2xx bodies, so each of them must have the id.
+    let responses = &document["paths"]["/v1/orders"]["post"]["responses"];
+    let statuses_with_body: Vec<&str> = ["200", "201", "202"]
+        .into_iter()
+        .filter(|status| resolved(&document, &responses[status])["content"].is_object())
+        .collect();
+    assert_eq!(statuses_with_body, ["201"]);
     assert_eq!(
-        in_progress["required"],
-        json!(["status", "operationId", "links"])
+        schemas["OrderAccepted"]["required"],
+        json!(["status", "orderId", "operationId", "links"])
     );
+}
+
+/// `openapi-python-client` generates three enums for one that has `null` among its values.
+#[test]
+fn null_is_an_alternative_to_an_enumeration_and_not_one_of_its_values() {
+    let document = made();
+    let kind = &document["components"]["schemas"]["OrderLineInput"]["properties"]["kind"];
+    let values = kind["oneOf"][0]["enum"].as_array().expect("it has values");
+    assert!(values.iter().all(Value::is_string), "{kind}");
+
+    for (value, is_valid) in [
+        (json!("shipping"), true),
+        (Value::Null, true),
+        (json!("unknown"), false),
+    ] {
+        let faults = faults(&document, kind, &value);
+        assert_eq!(faults.is_empty(), is_valid, "{value}: {faults:?}");
+    }
 }
 
 /// A group that the spec does not list would appear last in Swagger UI, without a description.
