@@ -1,6 +1,6 @@
 # `make` lists the targets. Building needs Rust, a C compiler and the OpenSSL headers. The tests also
-# need curl, PostgreSQL 13 or later, PgBouncer, pgloader, nginx and Python 3. Targets that install packages
-# use apt-get, and only as root or with passwordless sudo.
+# need Python 3, and use PostgreSQL 13 or later if it is there (docs/testing.md). Targets that install
+# packages use apt-get, and only as root or with passwordless sudo.
 
 CARGO ?= cargo
 TARGET := $(or $(CARGO_TARGET_DIR),target)
@@ -31,12 +31,16 @@ docs: ## build the documentation site into target/site/book, and check its links
 	PATH="$(TARGET)/tools/bin:$$PATH" mdbook build $(TARGET)/site
 	PATH="$(TARGET)/tools/bin:$$PATH" lychee --offline --include-fragments --no-progress --exclude-path 404.html '$(TARGET)/site/book/**/*.html'
 
-test: ## run the tests and a short chaos run (installs PostgreSQL, PgBouncer, pgloader, nginx, Python 3; MATRIX=1: the full run, as in CI)
+test: ## run the tests and a short chaos run (installs Python 3, PostgreSQL; MATRIX=1: the full run, as in CI, with PgBouncer, pgloader, nginx)
 	@sh tests/tools/need-openssl.sh
-	@sh tests/tools/need-postgres.sh
-	@sh tests/tools/need-pgloader.sh
-	@sh tests/tools/need-bench.sh
 	@sh tests/tools/need-python.sh
+ifeq ($(MATRIX),1)
+	@sh tests/tools/need-postgres.sh
+	@sh tests/tools/need-matrix.sh
+	@sh tests/tools/need-bench.sh
+else
+	@sh tests/tools/need-postgres.sh || echo "Going on without PostgreSQL: the tests run on SQLite." >&2
+endif
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh
 
 simulate: ## simulate orders between a shop and an ERP (options: SEQUENCES=1000000, SEED=0)

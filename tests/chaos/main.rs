@@ -179,6 +179,12 @@ fn round(
                 return false;
             }
             let name = topology.name();
+            if let Some(program) = topology.missing_program()
+                && support::needs::leave_out(scenario.name, program)
+            {
+                println!("{} on {name}: left out, needs {program}", scenario.name);
+                continue;
+            }
             if let Some(why) = topology.lacking() {
                 println!("{} on {name}: skipped, {why}", scenario.name);
                 report.leave_out(scenario, name, why);

@@ -8,7 +8,9 @@ use crate::greedy;
 use crate::network::ALL;
 use crate::shop::Shop;
 use crate::volume::Volume;
+use support::cluster::find_programs;
 use support::lossy_proxy::NetworkFault;
+use support::needs;
 
 /// One fault, or a combination of faults.
 pub struct Scenario {
@@ -107,6 +109,20 @@ impl Topology {
             Place::Sqlite | Place::SqliteOnVolume => "SQLite",
             _ => "PostgreSQL",
         }
+    }
+
+    /// A program that it needs and that is not installed. Only the quick run may do without one.
+    pub fn missing_program(&self) -> Option<&'static str> {
+        let is_on_sqlite = matches!(self.place, Place::Sqlite | Place::SqliteOnVolume);
+        if !is_on_sqlite && find_programs().is_none() {
+            return Some("PostgreSQL");
+        }
+
+        if self.with == With::Nginx && !needs::is_installed("nginx") {
+            return Some("nginx");
+        }
+
+        None
     }
 
     /// Why it cannot run on this machine, if so.

@@ -10,6 +10,7 @@ mod desk;
 mod idempotency;
 mod inbox;
 mod issues;
+mod left_out;
 mod notify;
 mod orders;
 mod outbox;

@@ -65,6 +65,8 @@ impl Normaliser {
 }
 
 fn run(command: &str, service: &Process, key: &str) -> String {
+    support::needs::program("curl");
+
     let output = Command::new("sh")
         .args(["-c", command])
         .envs([
@@ -74,10 +76,7 @@ fn run(command: &str, service: &Process, key: &str) -> String {
         .output()
         .expect("every system has a shell");
     let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(
-        output.status.success(),
-        "is curl installed? (apt-get install curl)\n{command}\n{stderr}"
-    );
+    assert!(output.status.success(), "{command}\n{stderr}");
     String::from_utf8(output.stdout).expect("the response is text")
 }
 

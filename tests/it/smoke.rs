@@ -209,6 +209,8 @@ const VICTIM: &str = "ORDERS_TEST_VICTIM";
     reason = "the two processes of this test tell each other apart by a variable"
 )]
 fn a_killed_test_run_takes_its_server_along() {
+    support::needs::postgres();
+
     if std::env::var_os(VICTIM).is_some() {
         println!("\n{}", Cluster::shared().home().display());
         std::io::stdout()

@@ -1,9 +1,8 @@
 #!/bin/sh
-# Makes sure that PostgreSQL's server programs are there, because the tests start a private server from them; and PgBouncer, which
-# one test puts before it.
+# Makes sure that PostgreSQL's server programs are there, because the tests start a private server from them.
 #
 # Debian and Ubuntu: installs them by apt-get when it may (as root, or by sudo without a password).
-# Elsewhere it says what to install, and fails. It never skips.
+# Elsewhere it says what to install, and fails.
 
 set -eu
 
@@ -27,26 +26,25 @@ as_root() {
     fi
 }
 
-if found && command -v pgbouncer >/dev/null 2>&1; then
+if found; then
     exit 0
 fi
 
 if command -v apt-get >/dev/null 2>&1 && as_root true 2>/dev/null; then
-    echo "PostgreSQL or PgBouncer is not installed; installing both by apt-get, for the tests." >&2
+    echo "PostgreSQL is not installed; installing it by apt-get, for the tests." >&2
     as_root apt-get update -q
     # The tests start their own. In a container, run level 1 keeps the installation from starting others.
-    as_root env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -q -y --no-install-recommends postgresql pgbouncer
-    if found && command -v pgbouncer >/dev/null 2>&1; then
+    as_root env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -q -y --no-install-recommends postgresql
+    if found; then
         exit 0
     fi
-    echo "apt-get installed them, but their programs were not found." >&2
+    echo "apt-get installed it, but its programs were not found." >&2
 fi
 
 cat >&2 <<'ADVICE'
-The tests need PostgreSQL 13 or newer (its server programs initdb, pg_ctl and postgres) and PgBouncer. No running server is needed.
-  Debian, Ubuntu:  sudo apt-get install postgresql pgbouncer
-  Fedora:          sudo dnf install postgresql-server pgbouncer
-  macOS:           brew install postgresql@17 pgbouncer
-Install it, and run `make test` again.
+The tests need PostgreSQL 13 or newer (its server programs initdb, pg_ctl and postgres). No running server is needed.
+  Debian, Ubuntu:  sudo apt-get install postgresql
+  Fedora:          sudo dnf install postgresql-server
+  macOS:           brew install postgresql@17
 ADVICE
 exit 1

@@ -2,8 +2,9 @@
 # Runs tests with a progress count, and ends with a list of the failures. A failing test binary does not stop the others.
 #
 # Without arguments: all tests, with those of the ERPNext adapter, the documentation tests and the short mix of chaos
-# tests beside them. Tests whose names contain `_in_matrix` are skipped unless MATRIX=1. Arguments are passed on to
-# `cargo test`, such as `--test e2e -- desk::` or a name filter.
+# tests beside them. Unless MATRIX=1, tests whose names contain `_in_matrix` are skipped, and those that lack a program
+# such as PostgreSQL are left out. Arguments are passed on to `cargo test`, such as `--test e2e -- desk::` or a name
+# filter; a missing program is then a failure.
 
 set -eu
 
@@ -11,6 +12,8 @@ cargo=${CARGO:-cargo}
 home=$(mktemp -d)
 trap 'rm -rf -- "$home"' EXIT
 : >"$home/failed"
+: >"$home/left-out"
+unset TEST_LEFT_OUT
 
 # Many tests wait for a timeout, a lease or a restart, so one thread per core leaves the cores idle. End-to-end tests
 # each start an ERP or a browser, and keep the default.
@@ -40,7 +43,10 @@ if [ $# = 0 ]; then
         $cargo test --locked --quiet --test chaos -- --short || echo "the chaos tests" >>"$home/failed"
     }
     set -- --tests
-    [ "${MATRIX:-}" = 1 ] || set -- "$@" -- --skip _in_matrix
+    if [ "${MATRIX:-}" != 1 ]; then
+        set -- "$@" -- --skip _in_matrix
+        export TEST_LEFT_OUT="$home/left-out"
+    fi
 fi
 
 case " $* " in
@@ -57,16 +63,20 @@ fi
 number=0
 # The pipe after `run_beside` carries nothing. Unlike `&`, it lets Ctrl-C stop both sides.
 { run_beside && : >"$home/ended"; } >"$home/beside" 2>&1 |
-    { $cargo test --locked --no-fail-fast "$@" 2>&1 || echo "the tests" >>"$home/failed"; } | tee "$home/log" |
+    { $cargo test --locked --no-fail-fast "$@" 2>&1 || : >"$home/cargo-failed"; } |
+    { sh tests/tools/mark-left-out.sh "$home/left-out" && : >"$home/forgiven"; } | tee "$home/log" |
     while IFS= read -r line; do
         case $line in
-        "test "*" ... ok" | "test "*" ... FAILED" | "test "*" ... ignored"*)
+        "test "*" ... ok" | "test "*" ... FAILED" | "test "*" ... left out" | "test "*" ... ignored"*)
             number=$((number + 1))
             line="$number of $total: ${line#test }"
             ;;
         esac
         printf '%s\n' "$line"
     done
+if [ -e "$home/cargo-failed" ] && [ ! -e "$home/forgiven" ]; then
+    echo "the tests" >>"$home/failed"
+fi
 tee -a "$home/log" <"$home/beside"
 [ -e "$home/ended" ] || echo "the chaos tests" >>"$home/failed"
 
@@ -90,6 +100,25 @@ awk '
         if (names) print "FAILED:" names
     }
 ' "$home/log"
+
+if [ -s "$home/left-out" ]; then
+    sort -u "$home/left-out" | awk '
+        BEGIN {
+            package["PostgreSQL"] = "postgresql"; package["psql"] = "postgresql-client"
+            package["nginx"] = "nginx-light"; package["ps"] = "procps"
+        }
+        { tests[$2]++ }
+        END {
+            for (program in tests) {
+                printf "LEFT OUT: %d %s %s\n", tests[program], (tests[program] == 1 ? "test that needs" : "tests that need"), program
+                packages = packages " " (program in package ? package[program] : program)
+            }
+            print "To run them on Debian or Ubuntu: sudo apt-get install" packages
+            print "For other systems, see docs/testing.md. `make test MATRIX=1` leaves nothing out."
+        }
+    '
+fi
+
 if [ -s "$home/failed" ]; then
     sed 's/$/ FAILED; see above/' "$home/failed"
     exit 1

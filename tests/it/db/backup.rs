@@ -12,7 +12,6 @@ use reqwest::Method;
 use serde_json::json;
 use tempfile::TempDir;
 
-use support::cluster::find_programs;
 use support::database::{Database, Dialect};
 use support::erp::FakeErp;
 use support::http::{Caller, send};
@@ -44,7 +43,7 @@ fn copy_and_restore(url: &str, home: &Path) -> Database {
         text(&process::run(restored.url(), &["restore", file], &[]));
         return restored;
     }
-    let programs = find_programs().expect("the tests run on it");
+    let programs = support::needs::postgres();
     let restored = Database::empty(Dialect::Postgres);
     let run = |program: &str, url: &str, arguments: &[&str]| {
         text(
@@ -400,7 +399,7 @@ fn a_database_that_is_being_served_is_not_replaced() {
 
 on_postgres! {
     async fn a_restore_that_was_cut_off_before_the_constraints_is_not_served(world: World) {
-        let (programs, home) = (find_programs().expect("the tests run on it"), TempDir::new().expect("a directory"));
+        let (programs, home) = (support::needs::postgres(), TempDir::new().expect("a directory"));
         let (file, restored) = (home.path().join("copy"), Database::empty(Dialect::Postgres));
         let run = |program: &str, url: &str, arguments: &[&str]| {
             text(&Command::new(programs.join(program)).args(["--dbname", url]).args(arguments).arg(&file).output().expect("it comes with the server"))

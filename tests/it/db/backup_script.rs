@@ -5,8 +5,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use support::cluster::{Cluster, find_programs};
+use support::cluster::Cluster;
 use support::database::{Database, Dialect};
+use support::needs;
 use support::transaction::OpenTransaction;
 use support::wait::until;
 
@@ -19,7 +20,7 @@ fn database_with_a_note() -> Database {
 }
 
 fn backup(url: &str, directory: &Path) -> Command {
-    let programs = find_programs().expect("PostgreSQL is installed");
+    let programs = needs::postgres();
     let mut command = Command::new(concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../../deploy/backup/backup.sh"
@@ -38,9 +39,7 @@ fn output_of(command: &mut Command) -> String {
 }
 
 fn latest_as_sql(directory: &Path) -> String {
-    let pg_restore = find_programs()
-        .expect("PostgreSQL is installed")
-        .join("pg_restore");
+    let pg_restore = needs::postgres().join("pg_restore");
     output_of(
         Command::new(pg_restore)
             .arg("--file=-")
@@ -50,6 +49,8 @@ fn latest_as_sql(directory: &Path) -> String {
 
 #[test]
 fn the_password_is_not_in_the_process_list() {
+    needs::program("ps");
+
     let database = database_with_a_note();
     let secret = uuid::Uuid::new_v4().simple().to_string();
     Cluster::shared().execute(&format!(

@@ -33,6 +33,8 @@ pub(super) struct Pooler {
 impl Pooler {
     /// Starts one in front of the server of this URL, with fewer server connections than clients.
     pub(super) fn start(database_url: &str) -> Self {
+        support::needs::program("pgbouncer");
+
         let home = tempfile::tempdir().expect("a directory");
         let (file, port) = (home.path().join("pgbouncer.ini"), free_port());
         let mut url = Url::parse(database_url).expect("a URL of the harness");
@@ -59,9 +61,7 @@ impl Pooler {
             }
             command.uid(user).gid(group);
         }
-        let process = command
-            .spawn()
-            .expect("PgBouncer is installed; `make test` installs it where it may");
+        let process = command.spawn().expect("PgBouncer starts");
         url.set_port(Some(port)).expect("the URL has a host");
         until(
             Duration::from_secs(20),

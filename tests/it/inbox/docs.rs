@@ -27,6 +27,9 @@ fn commands_under(heading: &str) -> Vec<&'static str> {
 
 #[test]
 fn documented_commands_import_an_order() {
+    support::needs::program("curl");
+    support::needs::program("openssl");
+
     let [secret, connect] = commands_under("Connect without write access")[..] else {
         panic!("one command makes a secret, and one registers the shop")
     };
@@ -61,10 +64,7 @@ fn documented_commands_import_an_order() {
             .env("KEY", &key);
         let output = shell.output().expect("every system has a shell");
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(
-            output.status.success(),
-            "are curl and openssl installed?\n{commands}\n{said}"
-        );
+        assert!(output.status.success(), "{commands}\n{said}");
         String::from_utf8(output.stdout).expect("the answer is text")
     };
     run(secret);

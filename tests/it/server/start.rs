@@ -143,6 +143,8 @@ fn a_sqlite_file_has_one_serving_process() {
 
 #[test]
 fn the_first_start_prints_a_working_example() {
+    support::needs::program("curl");
+
     for dialect in [Dialect::Sqlite, Dialect::Postgres] {
         let database = Database::empty(dialect);
         let process = Process::serve(database.url(), &[("ORDERS_DEMO", "on")]);

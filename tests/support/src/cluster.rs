@@ -20,6 +20,7 @@ use diesel::{Connection, PgConnection, QueryResult, RunQueryDsl};
 use server::app::migrate;
 
 use super::database::Database;
+use super::needs;
 use super::ports::free_port;
 use super::process::signal;
 use super::settings::config;
@@ -29,9 +30,6 @@ use super::wait::until;
 const KEEPER: &str = include_str!("../../tools/keep-postgres.sh");
 const PROGRAMS: [&str; 3] = ["initdb", "pg_ctl", "postgres"];
 const TEMPLATE: &str = "orders_template";
-const MISSING: &str = "PostgreSQL 13 or newer was not found, and the tests need its server programs (initdb, pg_ctl, postgres). \
-    Debian, Ubuntu: sudo apt-get install postgresql. Fedora: sudo dnf install postgresql-server. \
-    macOS: brew install postgresql. `make test` installs it where it may.";
 
 /// The timeout of crash recovery, and of a standby catching up.
 const RECOVERY_TIMEOUT: Duration = Duration::from_mins(1);
@@ -104,6 +102,8 @@ impl Cluster {
     }
 
     fn start(initdb_options: &str, settings: &[&str], volume: Option<&Path>) -> Self {
+        let programs = needs::postgres();
+
         let home = tempfile::Builder::new()
             .prefix("orders-postgres-")
             .tempdir()
@@ -120,7 +120,7 @@ impl Cluster {
         let mut command = server_command(Path::new("sh"), &home);
         command
             .args(["-c", KEEPER, "keep-postgres"])
-            .arg(find_programs().expect(MISSING))
+            .arg(programs)
             .arg(&home);
         command
             .arg(port.to_string())
@@ -345,7 +345,7 @@ impl Cluster {
     }
 
     fn program(&self, name: &str) -> Command {
-        server_command(&find_programs().expect(MISSING).join(name), &self.home)
+        server_command(&needs::postgres().join(name), &self.home)
     }
 }
 

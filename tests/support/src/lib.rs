@@ -12,6 +12,7 @@ pub mod http;
 pub mod http1;
 pub mod lossy_proxy;
 pub mod matrix;
+pub mod needs;
 pub mod nginx;
 pub mod odoo;
 pub mod orders;

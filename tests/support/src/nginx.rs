@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
+use super::needs;
 use super::ports::free_port;
 use super::wait::until;
 
@@ -24,6 +25,8 @@ pub struct Nginx {
 impl Nginx {
     /// Starts it in front of these processes.
     pub fn start(services: &[SocketAddr]) -> Self {
+        needs::program("nginx");
+
         let home = tempfile::Builder::new()
             .prefix("orders-nginx-")
             .tempdir()
@@ -45,7 +48,7 @@ impl Nginx {
             .stdin(Stdio::null())
             .stderr(log)
             .spawn()
-            .expect("nginx is installed: `sh tests/tools/need-bench.sh`");
+            .expect("nginx starts");
         let mut nginx = Self {
             address,
             redirect_address,

@@ -137,6 +137,10 @@ fn assert_pgloader_reads_the_url_for_debian(shell: &Shell) {
 
 #[tokio::test]
 async fn the_guide_moves_every_row_and_nothing_is_sent_twice() {
+    for program in ["pgloader", "sqlite3", "psql"] {
+        support::needs::program(program);
+    }
+
     let fences = Regex::new("(?s)```sh\n(.*?)```").expect("the pattern is valid");
     let blocks: Vec<&str> = fences
         .captures_iter(GUIDE)
