@@ -1,5 +1,5 @@
-//! The documentation: the README's commands return the responses that it shows, its code equals
-//! the source, and all links resolve.
+//! The documentation: the commands of the README and its second page return the responses that
+//! they show, the README's code equals the source, and all links resolve.
 
 use std::collections::HashMap;
 use std::fs;
@@ -14,6 +14,9 @@ use support::process::Process;
 use support::wait::until;
 
 const README: &str = include_str!("../../README.md");
+
+/// Continues the README's quick start, with the same service and orders.
+const SECOND_PAGE: &str = include_str!("../../docs/guides/edit-and-compare.md");
 
 /// Far longer than a verdict takes, even on a busy machine.
 const VERDICT_WITHIN: Duration = Duration::from_mins(1);
@@ -183,9 +186,6 @@ fn readme_commands_return_the_documented_responses() {
         .expect("the first start prints the key of the demo tenant")
         .as_str();
 
-    let (before_edit, from_edit) = README
-        .split_once("### Edit the order")
-        .expect("the quick start edits an order");
     let mut session = Session {
         service: &service,
         key,
@@ -193,7 +193,7 @@ fn readme_commands_return_the_documented_responses() {
         real: Normaliser::default(),
     };
 
-    let first_steps = examples(before_edit);
+    let first_steps = examples(README);
     assert_eq!(
         first_steps.len(),
         4,
@@ -213,7 +213,7 @@ fn readme_commands_return_the_documented_responses() {
         format!(r#"{{"orderId":"{order_id}""#),
         r#"{"issues":[]"#.to_owned(),
     ];
-    let commands = short_commands(README);
+    let commands = [short_commands(README), short_commands(SECOND_PAGE)].concat();
     assert_eq!(
         commands.len(),
         prefixes.len(),
@@ -224,7 +224,7 @@ fn readme_commands_return_the_documented_responses() {
         assert!(response.starts_with(&prefix), "{command}\n{response}");
     }
 
-    let last_steps = examples(from_edit);
+    let last_steps = examples(SECOND_PAGE);
     assert_eq!(
         last_steps.len(),
         4,
@@ -279,6 +279,21 @@ fn readme_shows_the_real_transaction() {
         shown, source,
         "copy the body of idempotency::run into README.md"
     );
+}
+
+#[test]
+fn readme_links_to_the_files_that_have_the_handlers_and_main() {
+    let first_screen = between(README, "# Order service", "```");
+
+    for (file, function) in [
+        ("src/api/orders.rs", "create_order"),
+        ("src/api/operations.rs", "get_operation"),
+        ("crates/server/src/lib.rs", "main"),
+    ] {
+        let source = fs::read_to_string(support::repository::root().join(file)).expect("it exists");
+        assert!(source.contains(&format!("fn {function}(")), "{file}");
+        assert!(first_screen.contains(&format!("]({file})")), "{file}");
+    }
 }
 
 #[test]
