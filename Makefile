@@ -6,7 +6,7 @@ CARGO ?= cargo
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 
 .DEFAULT_GOAL := help
-.PHONY: help run demo build docs test test-erp test-odoo test-odoo-short test-shop test-server package test-breaks test-clients test-desk simulate simulate-api bench bench-growth bench-stock bench-odoo dist chaos lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
+.PHONY: help run example demo build docs test test-erp test-odoo test-odoo-short test-shop test-server package test-breaks test-clients test-desk simulate simulate-api bench bench-growth bench-stock bench-odoo dist chaos lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -15,6 +15,10 @@ run: ## build and serve on http://127.0.0.1:8080, with a SQLite database
 	@sh tests/tools/need-openssl.sh
 	@sh tests/tools/need-port.sh
 	$(CARGO) run --locked -- serve
+
+example: ## serve examples/minimal, with Swagger UI on http://127.0.0.1:8090/docs/ (option: DATABASE=postgres://...)
+	@sh tests/tools/need-openssl.sh
+	$(CARGO) run --locked --bin minimal -- 127.0.0.1:8090 '$(or $(DATABASE),$(TARGET)/minimal.db)'
 
 demo: ## start a shop, the service and an ERP, to follow an order by hand (needs Node.js 20, Python 3.11)
 	@sh tests/tools/need-tryton.sh

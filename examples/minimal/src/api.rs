@@ -1,238 +1,224 @@
-//! The handlers. A command wraps its writes in [`idempotency::run`], and is otherwise ordinary.
+//! The two routes. Their doc comments and attributes become the OpenAPI spec.
 
-use std::future::{Ready, ready};
+use actix_web::error::JsonPayloadError;
+use actix_web::http::StatusCode;
+use actix_web::web::{self, Data, Json, JsonConfig, Path, ServiceConfig};
+use actix_web::{HttpRequest, HttpResponse, ResponseError, get, post};
+use chrono::{DateTime, Utc};
+use serde::Serialize;
+use serde_json::Value;
+use utoipa::ToSchema;
 
-use actix_web::dev::Payload;
-use actix_web::http::{StatusCode, header};
-use actix_web::web::{self, Data, Json, JsonConfig, Path, PathConfig, ServiceConfig};
-use actix_web::{FromRequest, HttpRequest, HttpResponse, ResponseError, Result, get, post};
-use diesel::prelude::*;
-use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
-
+use crate::auth::Client;
 use crate::db::{self, Pool};
-use crate::dialect::Db;
-use crate::idempotency::{self, Outcome, Request, Response, internal_error, problem};
-
-diesel::table! {
-    orders (id) {
-        id -> BigInt,
-        client_id -> Text,
-        sku -> Text,
-        quantity -> Integer,
-        status -> Text,
-    }
-}
-
-diesel::table! {
-    stock (sku) {
-        sku -> Text,
-        available -> Integer,
-    }
-}
+use crate::idempotency::{self, Operation, Outcome, Request, Response};
+use crate::orders::{self, NewOrder};
+use crate::problem::{Code, Links, Problem};
 
 /// Adds the routes, and gives the framework's own errors the format of all others.
 pub fn configure(config: &mut ServiceConfig) {
-    let no_route = |http: &HttpRequest| {
-        problem(
-            StatusCode::NOT_FOUND,
-            &format!("No route matches {} {}.", http.method(), http.path()),
-        )
-    };
+    let json = JsonConfig::default().error_handler(|error, _| unreadable_body(&error).into());
+
     config
-        .service((create_order, cancel_order, get_order, get_operation))
-        .app_data(
-            JsonConfig::default()
-                .error_handler(|error, _| problem(error.status_code(), &error.to_string())),
-        )
-        .app_data(PathConfig::default().error_handler(move |_, http| no_route(http)))
-        .default_service(web::to(move |http: HttpRequest| {
-            ready(HttpResponse::from(no_route(&http)))
-        }));
+        .service(create_order)
+        .service(get_operation)
+        .app_data(json)
+        .default_service(web::to(route_not_found));
 }
 
-/// Unknown fields are rejected, because the fingerprint would not cover them.
-#[derive(Deserialize, Serialize, Insertable)]
-#[serde(deny_unknown_fields)]
-#[diesel(table_name = orders)]
-struct NewOrder {
-    sku: String,
-    quantity: i32,
-}
-
-#[derive(Serialize, Queryable)]
-#[serde(rename_all = "camelCase")]
-struct OrderStatus {
-    status: String,
-    order_id: i64,
-}
-
+/// Create an order
+///
+/// Creates at most one order for each `Idempotency-Key`. After a timeout, a lost connection or a
+/// 5xx, send the same request with the same key.
+///
+/// | The key was first used | Same payload | Different payload |
+/// |---|---|---|
+/// | Within the response TTL of 7 days | The stored response | 409 `IdempotencyKeyConflict` |
+/// | Within the key retention of 400 days | 409 `IdempotencyKeyExpired` | The same conflict |
+/// | Never, or longer ago | Executed | Executed |
+///
+/// The order of fields and white space are not part of the payload. A rejection of the order is
+/// stored like a success, so a corrected order needs a new key.
+#[utoipa::path(
+    post,
+    path = "/v1/orders",
+    tag = "orders",
+    params((
+        "Idempotency-Key" = String,
+        Header,
+        description = "One key for each order, saved before the first attempt. It has 1 to 255 \
+            visible ASCII characters.",
+        example = "8e03978e-40d5-43dd-bc93-6894a57f9324",
+    )),
+    request_body = NewOrder,
+    responses(
+        (
+            status = 201,
+            description = "The order exists, through this request or an earlier one.",
+            body = OrderAccepted,
+            headers(
+                ("Idempotent-Replayed" = bool, description = "Whether this is a replay."),
+                ("Idempotency-Expires" = String, description = "When the response TTL ends."),
+                ("Location" = String, description = "The path of the operation."),
+            ),
+        ),
+        (
+            status = 400,
+            description = "`InvalidRequest` is stored. `MalformedRequest`, \
+                `IdempotencyKeyMissing` and `IdempotencyKeyInvalid` leave the key free.",
+            body = Problem,
+            content_type = "application/problem+json",
+        ),
+        (
+            status = 409,
+            description = "- `IdempotencyKeyConflict`: the key was used with a different payload.\n\
+                - `IdempotencyKeyInProgress`: the first request is still running, so retry.\n\
+                - `IdempotencyKeyExpired`: the response is past its TTL. Follow `links`.\n\
+                - `InsufficientStock`: the order was rejected, and this response is stored.",
+            body = Problem,
+            content_type = "application/problem+json",
+            headers(("Retry-After" = u32, description = "Seconds to wait, if a retry can help.")),
+        ),
+        (
+            status = "default",
+            description = "401, 413 and 415 leave the key free. After a 500, retry with the key.",
+            body = Problem,
+            content_type = "application/problem+json",
+        ),
+    ),
+)]
 #[post("/v1/orders")]
 async fn create_order(
     client: Client,
     pool: Data<Pool>,
     http: HttpRequest,
-    Json(order): Json<NewOrder>,
-) -> Result<Outcome> {
-    // Validate first: a rejection here leaves the key free.
-    if order.sku.is_empty() || order.sku.contains(char::is_control) || order.quantity < 1 {
-        return Err(problem(
-            StatusCode::BAD_REQUEST,
-            "An order needs a printable sku and a quantity of at least 1.",
-        ));
-    }
-    let request = Request::new(&http, client.id, &order)?;
-    db::run(pool, move |db| {
-        idempotency::run(db, &request, |db| {
-            let created: OrderStatus = diesel::insert_into(orders::table)
-                .values((orders::client_id.eq(client.id), &order))
-                .returning((orders::status, orders::id))
-                .get_result(db)?;
-            if add_stock(db, &order.sku, -order.quantity)?.is_some_and(|available| available < 0) {
-                // `run` undoes both writes and stores the rejection, so a retry cannot reverse it.
-                return Ok(Response::problem(
-                    StatusCode::UNPROCESSABLE_ENTITY,
-                    "Not enough stock.",
-                ));
-            }
-            let location = format!("/v1/orders/{}", created.order_id);
-            Response::json(StatusCode::CREATED, Some(location), &created)
+    Json(body): Json<Value>,
+) -> Result<Outcome, Problem> {
+    let request = Request::new(&http, client.id, &body)?;
+
+    db::run(&pool, move |db| {
+        idempotency::run(db, &request, |db, claim| {
+            // The order is validated after the claim, so that a validation error is stored too.
+            let order = NewOrder::parse(body)?;
+            let order_id = orders::create(db, client.id, &order, claim.created_at)?;
+
+            let accepted = OrderAccepted {
+                status: "accepted",
+                order_id: &order_id,
+                operation_id: &claim.id,
+                links: Links::to_operation(&claim.id),
+            };
+            Response::success(StatusCode::CREATED, &order_id, &accepted)
         })
     })
     .await
 }
 
-#[post("/v1/orders/{id}/cancel")]
-async fn cancel_order(
+/// Get an operation
+///
+/// Shows what became of a request. A client sees only its own operations, from their commit until
+/// the key retention ends. If you never received the id, resend the request with its key instead.
+#[utoipa::path(
+    get,
+    path = "/v1/operations/{id}",
+    tag = "operations",
+    params(("id" = String, Path, description = "The `operationId` of a response.")),
+    responses(
+        (status = 200, description = "The operation.", body = OperationView),
+        (
+            status = "default",
+            description = "401 `Unauthenticated`, 404 `OperationNotFound` or 500 `InternalError`.",
+            body = Problem,
+            content_type = "application/problem+json",
+        ),
+    ),
+)]
+#[get("/v1/operations/{id}")]
+async fn get_operation(
     client: Client,
     pool: Data<Pool>,
-    http: HttpRequest,
-    id: Path<i64>,
-) -> Result<Outcome> {
-    let request = Request::new(&http, client.id, &())?;
-    db::run(pool, move |db| {
-        idempotency::run(db, &request, |db| {
-            let order = orders::table
-                .find(*id)
-                .filter(orders::client_id.eq(client.id));
-            let cancelled: Option<(String, i32)> =
-                diesel::update(order.filter(orders::status.eq("accepted")))
-                    .set(orders::status.eq("cancelled"))
-                    .returning((orders::sku, orders::quantity))
-                    .get_result(db)
-                    .optional()?;
-            if let Some((sku, quantity)) = cancelled {
-                add_stock(db, &sku, quantity)?;
-            }
-            match find_order(db, &client, *id)? {
-                Some(order) => Response::json(StatusCode::OK, None, &order),
-                None => Ok(Response::problem(StatusCode::NOT_FOUND, "No such order.")),
-            }
+    id: Path<String>,
+) -> Result<Json<OperationView>, Problem> {
+    let found = db::run(&pool, move |db| idempotency::find(db, client.id, &id)).await?;
+
+    let Some(operation) = found else {
+        let detail = "You have no operation with this id.";
+        return Err(Problem::new(Code::OperationNotFound, detail));
+    };
+
+    Ok(Json(OperationView::new(operation)?))
+}
+
+/// The order was created.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct OrderAccepted<'a> {
+    #[schema(example = "accepted")]
+    status: &'a str,
+    order_id: &'a str,
+    operation_id: &'a str,
+    links: Links,
+}
+
+/// The record of a request that was executed.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct OperationView {
+    operation_id: String,
+    status: OperationStatus,
+    /// The order that was created, or null after a rejection. It outlasts the response TTL.
+    order_id: Option<String>,
+    /// The body of the stored response, or null after the response TTL.
+    #[schema(value_type = Option<Object>)]
+    response: Option<Value>,
+    #[schema(value_type = String, format = DateTime)]
+    created_at: DateTime<Utc>,
+    /// When the response TTL ends.
+    #[schema(value_type = String, format = DateTime)]
+    expires_at: DateTime<Utc>,
+}
+
+/// Both states are final, because an operation commits together with its result.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+enum OperationStatus {
+    Succeeded,
+    Failed,
+}
+
+impl OperationView {
+    fn new(operation: Operation) -> serde_json::Result<Self> {
+        let status = if operation.status().is_success() {
+            OperationStatus::Succeeded
+        } else {
+            OperationStatus::Failed
+        };
+        let body = operation.response_body.as_deref();
+
+        Ok(Self {
+            operation_id: operation.id,
+            status,
+            order_id: operation.resource_id,
+            response: body.map(serde_json::from_str).transpose()?,
+            created_at: operation.created_at.and_utc(),
+            expires_at: operation.response_expires_at.and_utc(),
         })
-    })
-    .await
-}
-
-/// Shows the current state. A replay shows the state when the command ran.
-#[get("/v1/orders/{id}")]
-async fn get_order(client: Client, pool: Data<Pool>, id: Path<i64>) -> Result<Json<OrderStatus>> {
-    let order = db::run(pool, move |db| find_order(db, &client, *id)).await?;
-    order
-        .map(Json)
-        .ok_or_else(|| problem(StatusCode::NOT_FOUND, "No such order."))
-}
-
-#[derive(Serialize)]
-struct Operation {
-    #[serde(rename = "operationId")]
-    id: i64,
-    status: i32,
-    body: Box<RawValue>,
-}
-
-/// Shows what a command returned, by the id in its `Operation-Id` header.
-#[get("/v1/operations/{id}")]
-async fn get_operation(client: Client, pool: Data<Pool>, id: Path<i64>) -> Result<Json<Operation>> {
-    let id = id.into_inner();
-    let response = db::run(pool, move |db| idempotency::find(db, client.id, id)).await?;
-    let response = response.ok_or_else(|| problem(StatusCode::NOT_FOUND, "No such operation."))?;
-    let body = RawValue::from_string(response.body).map_err(internal_error)?;
-    Ok(Json(Operation {
-        id,
-        status: response.status,
-        body,
-    }))
-}
-
-fn find_order(db: &mut Db, client: &Client, id: i64) -> QueryResult<Option<OrderStatus>> {
-    let order = orders::table
-        .find(id)
-        .filter(orders::client_id.eq(client.id));
-    order
-        .select((orders::status, orders::id))
-        .first(db)
-        .optional()
-}
-
-/// Returns what is available afterwards, or `None` if the SKU's stock is not tracked.
-fn add_stock(db: &mut Db, sku: &str, quantity: i32) -> QueryResult<Option<i32>> {
-    diesel::update(stock::table.find(sku))
-        .set(stock::available.eq(stock::available + quantity))
-        .returning(stock::available)
-        .get_result(db)
-        .optional()
-}
-
-/// The authenticated caller. As a handler's first parameter, it is checked before the body.
-struct Client {
-    id: &'static str,
-}
-
-impl FromRequest for Client {
-    type Error = actix_web::Error;
-    type Future = Ready<Result<Self>>;
-
-    /// Replace this with your own authentication.
-    fn from_request(http: &HttpRequest, _: &mut Payload) -> Self::Future {
-        ready(
-            match http
-                .headers()
-                .get(header::AUTHORIZATION)
-                .and_then(|value| value.to_str().ok())
-            {
-                Some("Bearer alice-token") => Ok(Self { id: "alice" }),
-                Some("Bearer bob-token") => Ok(Self { id: "bob" }),
-                _ => Err(problem(
-                    StatusCode::UNAUTHORIZED,
-                    "Send a valid bearer token.",
-                )),
-            },
-        )
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_stored_response_keeps_its_field_order_and_numbers() {
-        #[derive(Serialize)]
-        struct Tax {
-            rate: f32,
-            cents: u32,
+/// A body that is not JSON never reaches the handler, so it leaves its key free.
+fn unreadable_body(error: &JsonPayloadError) -> Problem {
+    let code = match error {
+        JsonPayloadError::ContentType => Code::UnsupportedMediaType,
+        JsonPayloadError::Overflow { .. } | JsonPayloadError::OverflowKnownLength { .. } => {
+            Code::PayloadTooLarge
         }
-        let response = Response::json(
-            StatusCode::OK,
-            None,
-            &Tax {
-                rate: 0.19,
-                cents: 190,
-            },
-        );
-        assert_eq!(
-            response.expect("it is JSON").body,
-            r#"{"rate":0.19,"cents":190}"#
-        );
-    }
+        _ => Code::MalformedRequest,
+    };
+
+    Problem::new(code, error.to_string())
+}
+
+async fn route_not_found() -> HttpResponse {
+    Problem::new(Code::RouteNotFound, "The routes are listed at /docs/.").error_response()
 }

@@ -1,24 +1,148 @@
-//! The connection pool.
+//! Connections, migrations and locks: what differs between SQLite and PostgreSQL.
 
 use std::error::Error;
 
-use actix_web::web::{self, Data};
-use diesel::QueryResult;
-use diesel::r2d2::{self, ConnectionManager};
+use actix_web::web;
+use chrono::NaiveDateTime;
+use diesel::connection::SimpleConnection;
+use diesel::prelude::*;
+use diesel::r2d2::R2D2Connection;
+use diesel::result::Error::DatabaseError;
+use diesel::sql_types::BigInt;
+use diesel_migrations::{EmbeddedMigrations, MigrationHarness, embed_migrations};
 
-use crate::dialect::Db;
-use crate::idempotency::internal_error;
+use crate::problem::Problem;
 
-pub type Pool = r2d2::Pool<ConnectionManager<Db>>;
+const POSTGRES_MIGRATIONS: EmbeddedMigrations = embed_migrations!("migrations/postgres");
+const SQLITE_MIGRATIONS: EmbeddedMigrations = embed_migrations!("migrations/sqlite");
 
-/// Runs `work` on a blocking thread, which finishes even if the client disconnects.
+const POSTGRES_SETTINGS: &str = "
+    -- A frozen process must not keep its keys in progress for ever.
+    SET idle_in_transaction_session_timeout = '30s';
+    SET client_min_messages = warning;
+";
+
+const SQLITE_SETTINGS: &str = "
+    -- Writers wait for each other, readers wait for nobody, and a commit survives a power cut.
+    PRAGMA busy_timeout = 5000;
+    PRAGMA journal_mode = WAL;
+    PRAGMA synchronous = FULL;
+    PRAGMA foreign_keys = ON;
+";
+
+/// A connection to either database. With only one, write `pub type Db = PgConnection;` instead.
+#[derive(diesel::MultiConnection)]
+pub enum Db {
+    Postgres(PgConnection),
+    Sqlite(SqliteConnection),
+}
+
+pub type Pool = r2d2::Pool<Connector>;
+
+/// Applies the pending migrations, and opens the pool. `url` may be the path of a SQLite file.
+pub fn open(url: String) -> Result<Pool, Box<dyn Error + Send + Sync>> {
+    migrate(&mut connect(&url)?)?;
+
+    Ok(Pool::new(Connector { url })?)
+}
+
+/// Runs `work` on a thread that may block, and that finishes even if the client disconnects.
 pub async fn run<T: Send + 'static>(
-    pool: Data<Pool>,
-    work: impl FnOnce(&mut Db) -> QueryResult<T> + Send + 'static,
-) -> actix_web::Result<T> {
-    let task = web::block(move || -> Result<T, Box<dyn Error + Send + Sync>> {
-        let mut db = pool.get()?;
-        Ok(work(&mut db)?)
+    pool: &Pool,
+    work: impl FnOnce(&mut Db) -> Result<T, Problem> + Send + 'static,
+) -> Result<T, Problem> {
+    let pool = pool.clone();
+
+    let task = web::block(move || {
+        let mut db = pool.get().map_err(Problem::internal)?;
+        work(&mut db)
     });
-    task.await.map_err(internal_error)?.map_err(internal_error)
+    task.await.map_err(Problem::internal)?
+}
+
+/// The time in UTC by the database's clock, on which all processes agree.
+pub fn now(db: &mut Db) -> QueryResult<NaiveDateTime> {
+    diesel::select(diesel::dsl::now).get_result(db)
+}
+
+define_sql_function!(fn pg_try_advisory_xact_lock(id: BigInt) -> Bool);
+
+/// Locks `id` until the transaction ends, and returns `false` if another transaction holds it.
+///
+/// PostgreSQL answers at once. SQLite has one write lock for all ids, and waits for it until
+/// `busy_timeout`, provided that this is the first statement of the transaction.
+pub fn try_lock(db: &mut Db, id: i64) -> QueryResult<bool> {
+    match db {
+        Db::Postgres(db) => diesel::select(pg_try_advisory_xact_lock(id)).get_result(db),
+        Db::Sqlite(db) => try_write_lock(db),
+    }
+}
+
+fn try_write_lock(db: &mut SqliteConnection) -> QueryResult<bool> {
+    // Any write takes the lock, even one that changes nothing.
+    match diesel::sql_query("DELETE FROM operations WHERE false").execute(db) {
+        Ok(_) => Ok(true),
+        // Diesel does not expose the code SQLITE_BUSY, only its fixed text.
+        Err(DatabaseError(_, error)) if error.message() == "database is locked" => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Migrates under a lock, so that processes which start together take turns.
+fn migrate(db: &mut Db) -> Result<(), Box<dyn Error + Send + Sync>> {
+    match db {
+        Db::Postgres(db) => db.transaction(|db| {
+            db.batch_execute("SELECT pg_advisory_xact_lock(0)")?;
+            db.run_pending_migrations(POSTGRES_MIGRATIONS)?;
+            Ok(())
+        }),
+        Db::Sqlite(db) => db.immediate_transaction(|db| {
+            db.run_pending_migrations(SQLITE_MIGRATIONS)?;
+            Ok(())
+        }),
+    }
+}
+
+fn connect(url: &str) -> ConnectionResult<Db> {
+    let is_postgres = url.starts_with("postgres://") || url.starts_with("postgresql://");
+
+    let (mut db, settings) = if is_postgres {
+        (
+            Db::Postgres(PgConnection::establish(url)?),
+            POSTGRES_SETTINGS,
+        )
+    } else {
+        (
+            Db::Sqlite(SqliteConnection::establish(url)?),
+            SQLITE_SETTINGS,
+        )
+    };
+
+    db.batch_execute(settings)
+        .map_err(ConnectionError::CouldntSetupConfiguration)?;
+    Ok(db)
+}
+
+/// Opens the connections of the pool. Diesel's own manager would try each database in turn, and
+/// so hide why PostgreSQL refused a connection.
+pub struct Connector {
+    url: String,
+}
+
+impl r2d2::ManageConnection for Connector {
+    type Connection = Db;
+    type Error = diesel::r2d2::Error;
+
+    fn connect(&self) -> Result<Db, Self::Error> {
+        connect(&self.url).map_err(Self::Error::ConnectionError)
+    }
+
+    fn is_valid(&self, db: &mut Db) -> Result<(), Self::Error> {
+        db.ping().map_err(Self::Error::QueryError)
+    }
+
+    /// A panic can leave a transaction open, which the next request must not inherit.
+    fn has_broken(&self, db: &mut Db) -> bool {
+        std::thread::panicking() || db.is_broken()
+    }
 }

@@ -1,118 +1,193 @@
-//! The pattern: claim the key, execute the command and store the response in one transaction.
-//! Start with [`run`]. Copy this file as it is, with `mod dialect` for your database.
+//! The pattern: claim the key, execute the command and store the response, in one transaction.
+//! Start with [`run`]. Nothing here knows what an order is.
+
+use std::time::SystemTime;
 
 use actix_web::body::BoxBody;
-use actix_web::error::InternalError;
 use actix_web::http::StatusCode;
-use actix_web::{HttpRequest, HttpResponse, Responder};
-use diesel::connection::SimpleConnection;
-use diesel::expression::SqlLiteral;
+use actix_web::http::header::{HttpDate, LOCATION};
+use actix_web::{HttpRequest, HttpResponse, Responder, ResponseError};
+use chrono::{NaiveDateTime, TimeDelta};
 use diesel::prelude::*;
-use diesel::result::Error::SerializationError;
-use diesel::sql_types::BigInt;
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
+use uuid::Uuid;
 
-use crate::dialect::{Db, UNIX_TIME, try_lock};
+use crate::db::{self, Db};
+use crate::problem::{self, Code, Links, Problem};
+use crate::schema::operations;
 
-/// How long a response is replayed. Afterwards its key executes again, so choose a TTL longer than
-/// any client keeps retrying.
-const TTL_SECONDS: i64 = 7 * 24 * 60 * 60;
+/// How long a response is replayed. Make it longer than any client keeps retrying, and tell clients
+/// in the documentation of each route.
+const RESPONSE_TTL: TimeDelta = TimeDelta::days(7);
+
+/// How long a key cannot execute again. Make it longer than the age of any queue, file or backup
+/// that somebody might resend.
+const KEY_RETENTION: TimeDelta = TimeDelta::days(400);
+
 const MAX_KEY_LENGTH: usize = 255;
 
-diesel::table! {
-    operations (id) {
-        id -> BigInt,
-        client_id -> Text,
-        idempotency_key -> Text,
-        fingerprint -> Binary,
-        expires_at -> BigInt,
-        response_status -> Integer,
-        response_type -> Text,
-        response_location -> Nullable<Text>,
-        response_body -> Text,
-    }
-}
-
-/// Unix time by the database's clock, on which all instances of the service agree.
-fn now() -> SqlLiteral<BigInt> {
-    diesel::dsl::sql(UNIX_TIME)
-}
-
-/// Executes a command at most once per client and key.
+/// Executes a command at most once for each client and key.
 ///
-/// `execute` must write only through the connection it is given. A success commits with its writes.
-/// A rejection (`Ok` with a 4xx) is stored and replayed too, but its writes are undone. After `Err`,
-/// a 5xx or a crash, everything rolls back and the key is free for a retry.
-pub fn run<E: From<diesel::result::Error>>(
+/// `execute` must have no effect outside the connection that it is given. Its rejections (4xx) are
+/// stored and replayed like its successes, so that a retry never gets the opposite answer. After
+/// any other error, or a crash before the commit, nothing remains and the key is free for a retry.
+pub fn run(
     db: &mut Db,
     request: &Request,
-    execute: impl FnOnce(&mut Db) -> Result<Response, E>,
-) -> Result<Outcome, E> {
+    execute: impl FnOnce(&mut Db, &Claim) -> Result<Response, Problem>,
+) -> Result<Outcome, Problem> {
     db.transaction(|db| {
-        let this_key = operations::table
-            .filter(operations::client_id.eq(&request.client_id))
-            .filter(operations::idempotency_key.eq(&request.idempotency_key));
-
-        // 1. Claim the key. The unique constraint picks the winner; the lock only spares the
-        //    others an unlimited wait for it.
-        let mut claimed = None;
-        if try_lock(db, request.lock_id())? {
-            diesel::delete(this_key.filter(operations::expires_at.le(now()))).execute(db)?;
-            claimed = diesel::insert_into(operations::table)
-                .values((request, operations::expires_at.eq(now() + TTL_SECONDS)))
-                .on_conflict((operations::client_id, operations::idempotency_key))
-                .do_nothing()
-                .returning(operations::id)
-                .get_result(db)
-                .optional()?;
-        }
-        let Some(id) = claimed else {
-            let is_retry = operations::fingerprint.eq(&request.fingerprint);
-            let columns = (is_retry, operations::id, Response::as_select());
-            let stored = this_key
-                .filter(operations::expires_at.gt(now()))
-                .select(columns);
-            return Ok(match stored.first(db).optional()? {
-                Some((true, id, response)) => Outcome::Replayed(id, response),
-                Some(_) => Outcome::Conflict,
-                None => Outcome::InProgress,
-            });
+        // 1. Claim the key. The unique constraint picks one winner.
+        let Some(claim) = try_claim(db, request)? else {
+            return replay_or_conflict(db, request);
         };
 
-        // 2. Execute the command.
-        db.batch_execute("SAVEPOINT command")?;
-        let response = execute(db)?;
-        if response.status >= 400 {
-            db.batch_execute("ROLLBACK TO SAVEPOINT command")?;
-        }
+        // 2. Execute the command. The inner transaction is a savepoint, so a rejection undoes the
+        //    command's writes and keeps the claim.
+        let response = match db.transaction(|db| execute(db, &claim)) {
+            Ok(response) => response,
+            Err(problem) if problem.is_rejection() => Response::rejection(problem, &claim)?,
+            Err(failure) => return Err(failure),
+        };
 
-        // 3. Store the response, unless a retry might get a better one.
-        if response.status >= 500 {
-            diesel::delete(this_key).execute(db)?;
-            return Ok(Outcome::Failed(response));
-        }
-        diesel::update(this_key).set(&response).execute(db)?;
-        Ok(Outcome::Executed(id, response))
+        // 3. Store the response. All three steps commit together.
+        save_response(db, claim, response)
     })
 }
 
-/// The stored response of one of this client's operations, unless it has expired.
-pub fn find(db: &mut Db, client_id: &str, id: i64) -> QueryResult<Option<Response>> {
-    let operation = operations::table
-        .find(id)
-        .filter(operations::client_id.eq(client_id));
-    operation
-        .filter(operations::expires_at.gt(now()))
-        .select(Response::as_select())
-        .first(db)
-        .optional()
+/// Inserts the key's operation. Returns `None` if another request has the key, committed or not.
+fn try_claim(db: &mut Db, request: &Request) -> QueryResult<Option<Claim>> {
+    // Without this lock, the insert would wait for a running request with the same key, however
+    // long it takes, and waiting retries could use up the pool.
+    if !db::try_lock(db, request.lock_id())? {
+        return Ok(None);
+    }
+
+    // A key that is past its retention is free, even if the cleanup has not reached it yet.
+    let now = db::now(db)?;
+    diesel::delete(operations::table)
+        .filter(operations::client_id.eq(&request.client_id))
+        .filter(operations::idempotency_key.eq(&request.idempotency_key))
+        .filter(operations::key_expires_at.le(now))
+        .execute(db)?;
+
+    let claim = Claim {
+        id: format!("op_{}", Uuid::now_v7().simple()),
+        created_at: now,
+        response_expires_at: now + RESPONSE_TTL,
+        key_expires_at: now + KEY_RETENTION,
+    };
+    let insert = diesel::insert_into(operations::table)
+        .values((request, &claim))
+        .on_conflict((operations::client_id, operations::idempotency_key))
+        .do_nothing();
+
+    // Both databases have ON CONFLICT, but Diesel offers it only on their own connection types.
+    let inserted_rows = match db {
+        Db::Postgres(db) => insert.execute(db)?,
+        Db::Sqlite(db) => insert.execute(db)?,
+    };
+
+    Ok((inserted_rows == 1).then_some(claim))
 }
 
-/// Deletes expired keys. This only frees space: [`run`] does not depend on it.
-pub fn delete_expired(db: &mut Db) -> QueryResult<usize> {
-    diesel::delete(operations::table.filter(operations::expires_at.le(now()))).execute(db)
+/// Answers a request whose key is taken. Nothing is executed, and nothing is stored.
+fn replay_or_conflict(db: &mut Db, request: &Request) -> Result<Outcome, Problem> {
+    let now = db::now(db)?;
+    let committed: Option<Operation> = operations::table
+        .filter(operations::client_id.eq(&request.client_id))
+        .filter(operations::idempotency_key.eq(&request.idempotency_key))
+        .filter(operations::key_expires_at.gt(now))
+        .select(Operation::as_select())
+        .first(db)
+        .optional()?;
+
+    // A claim is invisible until it commits.
+    let Some(mut operation) = committed else {
+        let detail = "An earlier request is still in progress. Retry with the same key.";
+        return Err(Problem::new(Code::IdempotencyKeyInProgress, detail));
+    };
+
+    if operation.fingerprint != request.fingerprint {
+        let detail = "This key was used with a different payload. Nothing was executed.";
+        let problem = Problem::new(Code::IdempotencyKeyConflict, detail);
+        return Err(problem.with_operation(&operation.id));
+    }
+
+    // Executing a late retry would duplicate the effect, so a key outlives its response.
+    operation.forget_expired_response(now);
+    let Some(body) = operation.response_body.take() else {
+        let detail = "This request was executed, and its response has expired. Follow the link.";
+        let problem = Problem::new(Code::IdempotencyKeyExpired, detail);
+        return Err(problem.with_operation(&operation.id));
+    };
+
+    Ok(Outcome {
+        status: operation.status(),
+        body,
+        operation_id: operation.id,
+        expires_at: operation.response_expires_at,
+        is_replay: true,
+    })
+}
+
+fn save_response(db: &mut Db, claim: Claim, response: Response) -> Result<Outcome, Problem> {
+    diesel::update(operations::table.find(&claim.id))
+        .set((
+            operations::response_status.eq(i32::from(response.status.as_u16())),
+            operations::response_body.eq(&response.body),
+            operations::resource_id.eq(&response.resource_id),
+        ))
+        .execute(db)?;
+
+    Ok(Outcome {
+        status: response.status,
+        body: response.body,
+        operation_id: claim.id,
+        expires_at: claim.response_expires_at,
+        is_replay: false,
+    })
+}
+
+/// One of this client's operations, unless its key is past its retention.
+pub fn find(db: &mut Db, client_id: &str, id: &str) -> Result<Option<Operation>, Problem> {
+    // No id has a NUL, and PostgreSQL would fail on one instead of finding nothing.
+    if id.contains('\0') {
+        return Ok(None);
+    }
+
+    let now = db::now(db)?;
+    let mut found: Option<Operation> = operations::table
+        .find(id)
+        .filter(operations::client_id.eq(client_id))
+        .filter(operations::key_expires_at.gt(now))
+        .select(Operation::as_select())
+        .first(db)
+        .optional()?;
+
+    if let Some(operation) = &mut found {
+        operation.forget_expired_response(now);
+    }
+    Ok(found)
+}
+
+/// Deletes expired keys and responses. This only frees space: no answer depends on it.
+pub fn delete_expired(db: &mut Db) -> Result<(), Problem> {
+    let now = db::now(db)?;
+
+    diesel::delete(operations::table)
+        .filter(operations::key_expires_at.le(now))
+        .execute(db)?;
+
+    diesel::update(operations::table)
+        .filter(operations::response_expires_at.le(now))
+        .filter(operations::response_body.is_not_null())
+        .set(operations::response_body.eq(None::<String>))
+        .execute(db)?;
+
+    Ok(())
 }
 
 /// Who sent a request, under which key, and what it asks for.
@@ -125,163 +200,185 @@ pub struct Request {
 }
 
 impl Request {
-    /// Reads the `Idempotency-Key` header, and fails with 400 if it is missing or invalid.
-    ///
-    /// `client_id` is the authenticated caller, not its token, which may change between retries.
-    /// `payload` is the parsed body, so field order and white space do not affect the fingerprint.
-    pub fn new(
-        http: &HttpRequest,
-        client_id: &str,
-        payload: &impl Serialize,
-    ) -> actix_web::Result<Self> {
-        let key = http
-            .headers()
-            .get("Idempotency-Key")
-            .and_then(|value| value.to_str().ok())
-            .unwrap_or_default();
-        // The IETF draft puts the key in quotes. Most clients do not.
-        let key = key
-            .strip_prefix('"')
-            .and_then(|rest| rest.strip_suffix('"'))
-            .unwrap_or(key);
-        if key.is_empty() || key.len() > MAX_KEY_LENGTH {
-            let detail = format!(
-                "Send an Idempotency-Key header of 1 to {MAX_KEY_LENGTH} ASCII characters."
-            );
-            return Err(problem(StatusCode::BAD_REQUEST, &detail));
-        }
-        let intent = (
-            http.method().as_str(),
-            http.path(),
-            http.query_string(),
-            payload,
-        );
-        let fingerprint =
-            Sha256::digest(serde_json::to_vec(&intent).map_err(internal_error)?).to_vec();
+    /// Fails with 400 if the `Idempotency-Key` header is missing or invalid.
+    pub fn new(http: &HttpRequest, client_id: &str, body: &Value) -> Result<Self, Problem> {
         Ok(Self {
             client_id: client_id.to_owned(),
-            idempotency_key: key.to_owned(),
-            fingerprint,
+            idempotency_key: read_key(http)?.to_owned(),
+            fingerprint: fingerprint(http, body),
         })
     }
 
+    /// The client and the key as one number. A collision would cost only a needless retry.
     fn lock_id(&self) -> i64 {
         let hash = Sha256::digest(format!("{}\n{}", self.client_id, self.idempotency_key));
         i64::from_be_bytes(std::array::from_fn(|index| hash[index]))
     }
 }
 
-/// A command's response, as it is stored and replayed.
-#[derive(Queryable, Selectable, AsChangeset)]
+fn read_key(http: &HttpRequest) -> Result<&str, Problem> {
+    let mut headers = http.headers().get_all("Idempotency-Key");
+    let Some(header) = headers.next() else {
+        let detail = "Send an Idempotency-Key header, such as a UUID.";
+        return Err(Problem::new(Code::IdempotencyKeyMissing, detail));
+    };
+    let is_repeated = headers.next().is_some();
+
+    // The IETF draft puts the key in quotes, and most clients do not.
+    let text = header.to_str().unwrap_or_default();
+    let unquoted = text
+        .strip_prefix('"')
+        .and_then(|rest| rest.strip_suffix('"'));
+    let key = unquoted.unwrap_or(text);
+
+    let has_valid_length = (1..=MAX_KEY_LENGTH).contains(&key.len());
+    let is_visible = key.bytes().all(|byte| byte.is_ascii_graphic());
+    if is_repeated || !has_valid_length || !is_visible {
+        let detail = format!("Send one key of 1 to {MAX_KEY_LENGTH} visible ASCII characters.");
+        return Err(Problem::new(Code::IdempotencyKeyInvalid, detail));
+    }
+
+    Ok(key)
+}
+
+/// A hash of everything that decides what the command does, by which a retry is recognised.
+///
+/// Never change it while keys are stored: their retries would become conflicts.
+fn fingerprint(http: &HttpRequest, body: &Value) -> Vec<u8> {
+    let mut payload = json!([
+        http.method().as_str(),
+        http.path(),
+        http.query_string(),
+        body
+    ]);
+
+    // A client that serialises its request again may write the fields in another order.
+    payload.sort_all_objects();
+
+    Sha256::digest(payload.to_string()).to_vec()
+}
+
+/// The right to execute a command: a new operation that has no response yet.
+#[derive(Insertable)]
 #[diesel(table_name = operations)]
+pub struct Claim {
+    /// The id of the operation.
+    pub id: String,
+    /// The time for everything that the command writes.
+    pub created_at: NaiveDateTime,
+    response_expires_at: NaiveDateTime,
+    key_expires_at: NaiveDateTime,
+}
+
+/// What a command answers.
 pub struct Response {
-    #[diesel(column_name = response_status)]
-    pub status: i32,
-    #[diesel(column_name = response_type)]
-    pub content_type: String,
-    #[diesel(column_name = response_location)]
-    pub location: Option<String>,
+    status: StatusCode,
     /// JSON, kept as text so that a replay has the same bytes.
-    #[diesel(column_name = response_body)]
-    pub body: String,
+    body: String,
+    resource_id: Option<String>,
 }
 
 impl Response {
-    /// The same body that `HttpResponse::json` would send.
-    pub fn json(
+    /// `resource_id` names what the command has created or changed. It is kept after the response
+    /// TTL, so that a late retry can still learn the result.
+    pub fn success(
         status: StatusCode,
-        location: Option<String>,
+        resource_id: &str,
         body: &impl Serialize,
-    ) -> QueryResult<Self> {
-        let body = serde_json::to_string(body).map_err(|error| SerializationError(error.into()))?;
+    ) -> Result<Self, Problem> {
         Ok(Self {
-            status: status.as_u16().into(),
-            content_type: "application/json".to_owned(),
-            location,
-            body,
+            status,
+            body: serde_json::to_string(body)?,
+            resource_id: Some(resource_id.to_owned()),
         })
     }
 
-    /// A rejection in the format of RFC 9457.
-    pub fn problem(status: StatusCode, detail: &str) -> Self {
-        let body = json!({"title": status.canonical_reason(), "status": status.as_u16(), "detail": detail});
-        let content_type = "application/problem+json".to_owned();
-        Self {
-            status: status.as_u16().into(),
-            content_type,
-            location: None,
-            body: body.to_string(),
-        }
-    }
-
-    fn into_http(self, headers: &[(&str, &str)]) -> HttpResponse {
-        let status = u16::try_from(self.status)
-            .ok()
-            .and_then(|code| StatusCode::from_u16(code).ok());
-        let mut http = HttpResponse::build(status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR));
-        let location = self.location.as_deref().map(|path| ("Location", path));
-        for header in headers.iter().copied().chain(location) {
-            http.insert_header(header);
-        }
-        http.content_type(self.content_type).body(self.body)
+    fn rejection(problem: Problem, claim: &Claim) -> Result<Self, Problem> {
+        Ok(Self {
+            status: problem.status_code(),
+            body: serde_json::to_string(&problem.with_operation(&claim.id))?,
+            resource_id: None,
+        })
     }
 }
 
-/// The result of [`run`], with the id of the operation. A handler can return it.
-pub enum Outcome {
-    Executed(i64, Response),
-    Replayed(i64, Response),
-    /// A 5xx, which is not stored.
-    Failed(Response),
-    /// The key was already used for a different request.
-    Conflict,
-    /// A request that has not committed yet holds the lock.
-    InProgress,
+/// A committed claim with its response.
+#[derive(Queryable, Selectable)]
+#[diesel(table_name = operations)]
+pub struct Operation {
+    pub id: String,
+    fingerprint: Vec<u8>,
+    pub created_at: NaiveDateTime,
+    pub response_expires_at: NaiveDateTime,
+    response_status: i32,
+    /// `None` after the response TTL.
+    pub response_body: Option<String>,
+    pub resource_id: Option<String>,
+}
+
+impl Operation {
+    /// The status of the stored response.
+    pub fn status(&self) -> StatusCode {
+        u16::try_from(self.response_status)
+            .ok()
+            .and_then(|status| StatusCode::from_u16(status).ok())
+            .expect("an operation commits only with the status of its response")
+    }
+
+    /// The TTL ends on time, even if the cleanup has not deleted the body yet.
+    fn forget_expired_response(&mut self, now: NaiveDateTime) {
+        if self.response_expires_at <= now {
+            self.response_body = None;
+        }
+    }
+}
+
+/// A stored response on its way to the client, for the first time or as a replay.
+pub struct Outcome {
+    status: StatusCode,
+    body: String,
+    operation_id: String,
+    expires_at: NaiveDateTime,
+    is_replay: bool,
 }
 
 impl Responder for Outcome {
     type Body = BoxBody;
 
     fn respond_to(self, _: &HttpRequest) -> HttpResponse {
-        let (id, response, replayed) = match self {
-            Self::Executed(id, response) => (id, response, "false"),
-            Self::Replayed(id, response) => (id, response, "true"),
-            Self::Failed(response) => return response.into_http(&[]),
-            Self::Conflict => {
-                return problem(
-                    StatusCode::CONFLICT,
-                    "This Idempotency-Key was used for a different request.",
-                )
-                .into();
-            }
-            Self::InProgress => {
-                let detail =
-                    "An earlier request is still in progress. Retry with the same Idempotency-Key.";
-                return Response::problem(StatusCode::CONFLICT, detail)
-                    .into_http(&[("Retry-After", "1")]);
-            }
-        };
-        response.into_http(&[
-            ("Idempotent-Replayed", replayed),
-            ("Operation-Id", &id.to_string()),
-        ])
+        let expires_at = HttpDate::from(SystemTime::from(self.expires_at.and_utc()));
+
+        let mut response = HttpResponse::build(self.status);
+        response.insert_header(("Idempotent-Replayed", self.is_replay.to_string()));
+        response.insert_header(("Idempotency-Expires", expires_at));
+
+        if self.status.is_success() {
+            response.content_type("application/json");
+            response.insert_header((LOCATION, Links::to_operation(&self.operation_id).operation));
+        } else {
+            response.content_type(problem::CONTENT_TYPE);
+        }
+
+        response.body(self.body)
     }
 }
 
-/// An error that is not stored, in the same format as [`Response::problem`].
-pub fn problem(status: StatusCode, detail: &str) -> actix_web::Error {
-    InternalError::from_response(
-        detail.to_owned(),
-        Response::problem(status, detail).into_http(&[]),
-    )
-    .into()
-}
+#[cfg(test)]
+mod tests {
+    use actix_web::test::TestRequest;
 
-/// Logs `error`, and gives the client a 500 without its details.
-pub fn internal_error(error: impl std::fmt::Display) -> actix_web::Error {
-    eprintln!("internal error: {error}");
-    problem(
-        StatusCode::INTERNAL_SERVER_ERROR,
-        "Internal error. Retry with the same Idempotency-Key.",
-    )
+    use super::*;
+
+    /// Otherwise a second command, such as cancelling order 2, could replay that of order 1.
+    #[test]
+    fn the_fingerprint_covers_the_method_and_the_path() {
+        let of = |request: TestRequest, path| {
+            fingerprint(&request.uri(path).to_http_request(), &Value::Null)
+        };
+        let original = of(TestRequest::post(), "/orders/1");
+
+        assert_eq!(original, of(TestRequest::post(), "/orders/1"));
+        assert_ne!(original, of(TestRequest::post(), "/orders/2"));
+        assert_ne!(original, of(TestRequest::put(), "/orders/1"));
+    }
 }

@@ -1,0 +1,37 @@
+//! Who is calling. Replace the two fixed tokens with your own authentication.
+
+use std::future::{Ready, ready};
+
+use actix_web::dev::Payload;
+use actix_web::http::header::AUTHORIZATION;
+use actix_web::{FromRequest, HttpRequest};
+
+use crate::problem::{Code, Problem};
+
+/// The calling application. As a handler's first parameter, it is checked before the body is read.
+pub struct Client {
+    /// Idempotency keys belong to this id and not to the token, which may change between retries.
+    pub id: &'static str,
+}
+
+impl FromRequest for Client {
+    type Error = Problem;
+    type Future = Ready<Result<Self, Problem>>;
+
+    fn from_request(http: &HttpRequest, _: &mut Payload) -> Self::Future {
+        ready(authenticate(http))
+    }
+}
+
+fn authenticate(http: &HttpRequest) -> Result<Client, Problem> {
+    let header = http.headers().get(AUTHORIZATION);
+
+    match header.and_then(|value| value.to_str().ok()) {
+        Some("Bearer alice-token") => Ok(Client { id: "alice" }),
+        Some("Bearer bob-token") => Ok(Client { id: "bob" }),
+        _ => Err(Problem::new(
+            Code::Unauthenticated,
+            "Send a valid bearer token.",
+        )),
+    }
+}

@@ -1,0 +1,36 @@
+//! The OpenAPI spec, and Swagger UI to try it. The routes describe themselves in [`crate::api`].
+
+use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityScheme};
+use utoipa::{Modify, OpenApi};
+use utoipa_swagger_ui::SwaggerUi;
+
+#[derive(OpenApi)]
+#[openapi(
+    info(
+        title = "Orders",
+        description = "An order API that is safe to retry. To try it, choose **Authorize** and \
+            enter `alice-token`. Then create an order twice with one key.",
+    ),
+    // Swagger UI shows the routes in the order of their tags.
+    tags((name = "orders"), (name = "operations")),
+    paths(crate::api::create_order, crate::api::get_operation),
+    modifiers(&BearerToken),
+    security(("token" = [])),
+)]
+struct Spec;
+
+/// Serves Swagger UI at `/docs/`, and the spec at `/openapi.json`.
+pub fn swagger_ui() -> SwaggerUi {
+    SwaggerUi::new("/docs/{_:.*}").url("/openapi.json", Spec::openapi())
+}
+
+/// Declares the scheme that `security` names, for which utoipa has no attribute.
+struct BearerToken;
+
+impl Modify for BearerToken {
+    fn modify(&self, spec: &mut utoipa::openapi::OpenApi) {
+        let scheme = SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer));
+        let components = spec.components.get_or_insert_default();
+        components.add_security_scheme("token", scheme);
+    }
+}

@@ -1,0 +1,144 @@
+//! The one format of all errors: `application/problem+json` (RFC 9457), with a stable code.
+
+use std::fmt::{self, Display};
+
+use actix_web::http::StatusCode;
+use actix_web::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
+use actix_web::{HttpResponse, ResponseError};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+pub const CONTENT_TYPE: &str = "application/problem+json";
+
+/// What went wrong. Clients branch on this code, and never on the text beside it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub enum Code {
+    MalformedRequest,
+    InvalidRequest,
+    IdempotencyKeyMissing,
+    IdempotencyKeyInvalid,
+    Unauthenticated,
+    RouteNotFound,
+    OperationNotFound,
+    IdempotencyKeyConflict,
+    IdempotencyKeyInProgress,
+    IdempotencyKeyExpired,
+    InsufficientStock,
+    PayloadTooLarge,
+    UnsupportedMediaType,
+    InternalError,
+}
+
+impl Code {
+    fn status(self) -> StatusCode {
+        match self {
+            Self::MalformedRequest
+            | Self::InvalidRequest
+            | Self::IdempotencyKeyMissing
+            | Self::IdempotencyKeyInvalid => StatusCode::BAD_REQUEST,
+            Self::Unauthenticated => StatusCode::UNAUTHORIZED,
+            Self::RouteNotFound | Self::OperationNotFound => StatusCode::NOT_FOUND,
+            Self::IdempotencyKeyConflict
+            | Self::IdempotencyKeyInProgress
+            | Self::IdempotencyKeyExpired
+            | Self::InsufficientStock => StatusCode::CONFLICT,
+            Self::PayloadTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::UnsupportedMediaType => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            Self::InternalError => StatusCode::INTERNAL_SERVER_ERROR,
+        }
+    }
+}
+
+/// The body of every error response.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Problem {
+    status: u16,
+    error: Code,
+    /// What has happened and what to do, for a person.
+    detail: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    links: Option<Links>,
+}
+
+/// Where to look next.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Links {
+    /// The path of the operation that holds the idempotency key.
+    pub operation: String,
+}
+
+impl Links {
+    pub fn to_operation(id: &str) -> Self {
+        Self {
+            operation: format!("/v1/operations/{id}"),
+        }
+    }
+}
+
+impl Problem {
+    pub fn new(code: Code, detail: impl Into<String>) -> Self {
+        Self {
+            status: code.status().as_u16(),
+            error: code,
+            detail: detail.into(),
+            links: None,
+        }
+    }
+
+    /// Logs the cause, and keeps it from the client.
+    pub fn internal(cause: impl Display) -> Self {
+        log::error!("{cause}");
+
+        let detail = "The request failed. Retry it with the same Idempotency-Key.";
+        Self::new(Code::InternalError, detail)
+    }
+
+    pub fn with_operation(mut self, id: &str) -> Self {
+        self.links = Some(Links::to_operation(id));
+        self
+    }
+
+    /// Whether the request itself was refused. Anything else is a failure on our side.
+    pub fn is_rejection(&self) -> bool {
+        self.status_code().is_client_error()
+    }
+}
+
+impl ResponseError for Problem {
+    fn status_code(&self) -> StatusCode {
+        self.error.status()
+    }
+
+    fn error_response(&self) -> HttpResponse {
+        let mut response = HttpResponse::build(self.status_code());
+        response.content_type(CONTENT_TYPE);
+
+        if self.error == Code::IdempotencyKeyInProgress {
+            response.insert_header((RETRY_AFTER, "1"));
+        }
+        if self.error == Code::Unauthenticated {
+            response.insert_header((WWW_AUTHENTICATE, "Bearer"));
+        }
+
+        response.json(self)
+    }
+}
+
+impl Display for Problem {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.detail)
+    }
+}
+
+impl From<diesel::result::Error> for Problem {
+    fn from(error: diesel::result::Error) -> Self {
+        Self::internal(error)
+    }
+}
+
+impl From<serde_json::Error> for Problem {
+    fn from(error: serde_json::Error) -> Self {
+        Self::internal(error)
+    }
+}
