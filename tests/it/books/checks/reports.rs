@@ -433,7 +433,8 @@ on_either_database! {
         shop.post("/v1/refunds", "r", &refund).await.expect(201);
         let figures = &wait_for_verdict(&shop, shipped, "agrees").await["comparison"];
         assert_eq!((&figures["erpNetSale"], &figures["erpNetPaid"]), (&json!("15"), &json!("15")));
-        assert_eq!(world.count("order_checks WHERE comparison LIKE '%saleLine%'"), 1);
+        let stored = format!("order_checks WHERE order_id = '{shipped}' AND comparison LIKE '%saleLine%'");
+        assert_eq!(world.count(&stored), 1);
         assert_eq!(figures.get("shippedBefore"), None, "what only the next check needs is not published");
 
         world.restart(RUNNING).await;
