@@ -286,7 +286,7 @@ fn a_backup_of_version_0_4_0_is_restored_and_served() {
 
         let printed = run(&database, &command, &[MIGRATE_OFF], 0);
         assert!(
-            printed.contains("5 pending messages may have been delivered"),
+            printed.contains("12 pending messages may have been delivered"),
             "{printed}"
         );
         assert!(printed.contains("people removed since"), "{printed}");
