@@ -149,7 +149,7 @@ on_either_database! {
         set("a");
         create(&shop, "1").await;
         world.database().execute("UPDATE outbox SET unknown_since = created_at");
-        let marked = || world.rows("SELECT elsewhere FROM outbox")[0]["elsewhere"].clone();
+        let marked = || world.rows("SELECT destination_changed FROM outbox")[0]["destination_changed"].clone();
         set("a");
         assert_eq!(marked(), 0);
         set("b");
