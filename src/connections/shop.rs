@@ -17,8 +17,7 @@ mod missed;
 pub mod snapshots;
 pub mod stock_syncs;
 
-pub use missed::Missed;
-pub use missed::make_due;
+pub use missed::{Missed, make_polls_due};
 
 /// The route prefix of shop webhooks. The shop's `path` follows it.
 pub const WEBHOOK_PREFIX: &str = "/v1/shops/";

@@ -47,6 +47,10 @@ pub use text::Wording;
 
 /// An issue of the list, from either source.
 #[derive(Clone, Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "only one page of issues is in memory"
+)]
 pub enum OpenIssue {
     /// A message that the outbox does not send again by itself.
     DeadLetter(DeadLetter),

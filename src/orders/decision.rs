@@ -350,11 +350,13 @@ pub fn hold_not_applied(reason: &str) -> Issue {
 }
 
 /// Whether a change is one of the money that a refund has moved.
+#[must_use]
 pub fn is_of_payout(change: &OrderChange) -> bool {
     change.field == ChangedField::Payout
 }
 
 /// Whether a change is one of a quantity, a price or the total.
+#[must_use]
 pub fn is_of_lines(change: &OrderChange) -> bool {
     matches!(
         change.field,
@@ -708,6 +710,7 @@ fn where_goods_are(ledger: &Ledger, erp: Capabilities) -> &'static str {
 
 /// An issue about an amount in the order's currency. The amount is also the issue's subject, so an
 /// operator who closes the issue accepts this amount and no other.
+#[must_use]
 pub fn issue_about_amount(code: IssueCode, amount: Decimal, ledger: &Ledger) -> Issue {
     let issue = Issue::new(code).subject(&amount.normalize().to_string());
 

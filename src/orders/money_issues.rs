@@ -266,6 +266,7 @@ fn warn_of_won_dispute(question: Issue, ledger: &Ledger) -> Issue {
 
 /// A question about `amount` of a refund. `None` for a refund that was booked by hand, because no
 /// answer could change it.
+#[must_use]
 pub fn about_refund(
     code: IssueCode,
     refund: &RefundEntry,
@@ -351,6 +352,7 @@ fn incoming_left_to_staff(ledger: &Ledger, comparison: &Comparison) -> Decimal {
 }
 
 /// An amount with the order's currency, and that currency's number of decimals: `12.50 EUR`.
+#[must_use]
 pub fn format_money(amount: Decimal, ledger: &Ledger) -> String {
     let order = ledger.order();
     let digits = order.minor_digits();

@@ -75,10 +75,10 @@ async fn two_instances_pass_every_rule_that_applies(database: &Database) {
         })),
         // The stock is written after the order, so the failure must roll something back.
         fail: Some(hook(|| {
-            database.execute("ALTER TABLE stock RENAME TO broken")
+            database.execute("ALTER TABLE stock RENAME TO broken");
         })),
         recover: Some(hook(|| {
-            database.execute("ALTER TABLE broken RENAME TO stock")
+            database.execute("ALTER TABLE broken RENAME TO stock");
         })),
     };
     let body = repository::path("examples/minimal/order.json");

@@ -66,6 +66,7 @@ crate::body! {
 }
 
 /// A tracking URL is rendered as a link, so only HTTP and HTTPS are allowed.
+#[must_use]
 pub fn is_web_address(text: &str) -> bool {
     Url::parse(text).is_ok_and(|url| ["https", "http"].contains(&url.scheme()))
 }

@@ -38,6 +38,7 @@ struct Notes {
 
 impl RequestNotes {
     /// The notes of this request. They are discarded if the trace middleware is not installed.
+    #[must_use]
     pub fn of(request: &HttpRequest) -> RequestNotes {
         request
             .extensions()

@@ -135,6 +135,7 @@ impl Values {
 }
 
 /// Parses an RFC 3339 query value to UTC. Its four-digit year fits both databases.
+#[must_use]
 pub fn parse_timestamp(value: &str) -> Option<db::Timestamp> {
     // An unescaped plus sign is decoded as a space.
     DateTime::parse_from_rfc3339(&value.replace(' ', "+"))
@@ -159,6 +160,7 @@ pub struct Query {
 
 impl Query {
     /// Parses the query string, which may contain each parameter in `known` once.
+    #[must_use]
     pub fn parse(request: &HttpRequest, known: &'static [Parameter]) -> Query {
         let mut query = Query {
             known,

@@ -12,6 +12,7 @@ const MAX_LENGTH: usize = 200;
 
 /// The request's prefix, such as `/orders`. Any client can send the header, so only a plain path
 /// counts: it cannot name another host, and needs no escaping in HTML.
+#[must_use]
 pub fn of(request: &HttpRequest) -> Option<&str> {
     let prefix = request
         .headers()

@@ -98,8 +98,7 @@ pub fn is_pending() -> SqlLiteral<Bool> {
     sql("inbox_events.due_at IS NOT NULL")
 }
 
-/// Filters `inbox_events`, `shop_orders` or `issues` by an
-/// [`OrderKey`](crate::connections::shop::OrderKey).
+/// Filters `inbox_events`, `shop_orders` or `issues` by an [`OrderKey`].
 #[macro_export]
 macro_rules! of_order {
     ($table:ident, $key:expr) => {

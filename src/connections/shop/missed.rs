@@ -82,8 +82,13 @@ fn without_failing(db: &mut Db, mut paths: HashSet<String>) -> Result<HashSet<St
     Ok(paths)
 }
 
+/// Makes the poll of every shop due.
+pub fn make_polls_due(db: &mut Db) -> Result<(), DbError> {
+    make_due(db, None)
+}
+
 /// Makes the poll of every shop due, or `only` of those with these paths.
-pub fn make_due(db: &mut Db, only: Option<&HashSet<String>>) -> Result<(), DbError> {
+fn make_due(db: &mut Db, only: Option<&HashSet<String>>) -> Result<(), DbError> {
     let now = db.now()?;
     on_db!(db, conn => {
         let mut update = diesel::update(shops::table).set(shops::next_poll_at.eq(now)).into_boxed();

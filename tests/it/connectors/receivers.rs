@@ -178,8 +178,8 @@ fn the_frozen_samples_take_a_parcel_from_the_erp_to_the_shop() {
             .expect(201);
         until_delivered(&world).await;
 
-        let ship = ["ship", "web/1", "--tracking-number", "JD0146"];
-        let output = erp.staff(&ship, world.address(), &erp_key);
+        let command = ["ship", "web/1", "--tracking-number", "JD0146"];
+        let output = erp.staff(&command, world.address(), &erp_key);
         assert!(
             output.status.success() && output.stderr.is_empty(),
             "{output:?}"

@@ -147,7 +147,7 @@ impl Inbox {
         if self.had_outage.swap(false, Ordering::Relaxed) {
             self.pools
                 .writes
-                .run(|db| shop::make_due(db, None))
+                .run(shop::make_polls_due)
                 .await
                 .inspect_err(|_| self.note_outage())?;
         }
