@@ -134,8 +134,8 @@ struct View {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     poll_error: Option<String>,
-    /// Since when an operator has paused it at the desk. Absent if it is not paused. Its messages
-    /// stay queued meanwhile.
+    /// Since when an operator has paused it. Absent if it is not paused. Its messages stay
+    /// queued meanwhile.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(format = DateTime, nullable = false)]
     paused_since: Option<String>,

@@ -6,8 +6,6 @@
 use model::body::{Body, Text, Violation, code};
 
 use super::{Command, Method, Spec, audit};
-use crate::connections::connection;
-use crate::connections::shop::{self, stock_syncs};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -54,15 +52,7 @@ impl Command for PauseConnection {
         let paused_at = paused.then_some(tx.now);
         tx.extend_lock_timeout()?;
         let exists = match ConnectionId::from_text(&id) {
-            Some(ConnectionId::Outgoing(to)) => {
-                connection::set_paused(tx.db, tenant_id, to, paused_at, tx.now)?
-            }
-            Some(ConnectionId::Import(channel)) => {
-                shop::set_paused(tx.db, tenant_id, &channel, paused_at)?
-            }
-            Some(ConnectionId::Stock(channel)) => {
-                stock_syncs::set_paused(tx.db, tenant_id, &channel, paused_at)?
-            }
+            Some(connection) => connection.set_paused(tx.db, tenant_id, paused_at, tx.now)?,
             None => false,
         };
         if !exists {

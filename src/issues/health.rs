@@ -1,5 +1,5 @@
-//! The state of everything that a tenant is connected to, for the desk and for notifications.
-//! The state is read from what the background work has recorded, without contacting anything.
+//! The state of everything that a tenant is connected to, for the desk, `status` and
+//! notifications. It is read from what the background work has recorded, without contacting anything.
 
 use std::fmt;
 
@@ -33,6 +33,26 @@ impl ConnectionId {
                 let destination = Destination::from_text(text)?;
                 // Refunds have a queue of their own, but they use the ERP's connection.
                 Some(ConnectionId::Outgoing(destination.connection()))
+            }
+        }
+    }
+
+    /// Pauses the connection since `paused_at`, or resumes it if that is `None`. Returns `false` if
+    /// the tenant has no such connection.
+    pub fn set_paused(
+        &self,
+        db: &mut Db,
+        tenant_id: &TenantId,
+        paused_at: Option<Timestamp>,
+        now: Timestamp,
+    ) -> Result<bool, DbError> {
+        match self {
+            ConnectionId::Outgoing(to) => {
+                connection::set_paused(db, tenant_id, *to, paused_at, now)
+            }
+            ConnectionId::Import(channel) => shop::set_paused(db, tenant_id, channel, paused_at),
+            ConnectionId::Stock(channel) => {
+                stock_syncs::set_paused(db, tenant_id, channel, paused_at)
             }
         }
     }
@@ -83,6 +103,26 @@ pub enum HealthState {
 }
 
 impl HealthState {
+    /// The state's name on the command line. `GET /v1/connections` uses the same names.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            HealthState::Healthy => "healthy",
+            HealthState::Paused => "paused",
+            HealthState::Waiting => "waiting",
+            HealthState::Unavailable => "circuit_open",
+            HealthState::Failing => "failing",
+            HealthState::Missing => "missing",
+            HealthState::NotUsed => "not_used",
+        }
+    }
+
+    /// Whether an operator has set the connection up, so that it can be tested and paused.
+    #[must_use]
+    pub fn is_configured(self) -> bool {
+        !matches!(self, HealthState::Missing | HealthState::NotUsed)
+    }
+
     /// Whether something is wrong that nobody intended.
     #[must_use]
     pub fn is_down(self) -> bool {

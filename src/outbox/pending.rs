@@ -6,7 +6,7 @@ use diesel::sql_types::Bool;
 
 use super::message::{PENDING, State};
 use crate::connections::connection::Destination;
-use crate::db::schema::outbox;
+use crate::db::schema::{attempts, outbox};
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::on_db;
@@ -53,6 +53,40 @@ pub fn oldest_pending(
         .select(min(outbox::next_attempt_at));
 
     Ok(on_db!(db, conn => oldest.get_result(conn))?)
+}
+
+/// The pending message of a connection that is due first.
+#[derive(Debug, Queryable)]
+pub struct NextMessage {
+    /// Whether the message waits, or a relay holds it.
+    pub state: State,
+    /// When it is to be sent, or when the relay's lease ends.
+    pub due_at: Timestamp,
+    /// Why its last attempt has failed. `None` before the first one has ended.
+    pub last_error: Option<String>,
+}
+
+/// The message that a connection is to send next, which shows why its backlog waits.
+pub fn next_message(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    destination: Destination,
+) -> Result<Option<NextMessage>, DbError> {
+    // `outbox.attempts` counts a message's attempts, so it is also the number of the last attempt.
+    let is_last_attempt = attempts::tenant_id
+        .eq(outbox::tenant_id)
+        .and(attempts::message_id.eq(outbox::message_id))
+        .and(attempts::number.eq(outbox::attempts));
+
+    Ok(on_db!(db, conn => outbox::table
+        .left_join(attempts::table.on(is_last_attempt))
+        .filter(outbox::tenant_id.eq(tenant_id))
+        .filter(outbox::destination.eq_any(destination.sharing()))
+        .filter(sql::<Bool>(PENDING))
+        .order(outbox::next_attempt_at)
+        .select((outbox::state, outbox::next_attempt_at, attempts::detail.nullable()))
+        .first(conn)
+        .optional())?)
 }
 
 /// The pending messages of one queue.

@@ -382,7 +382,7 @@ on_either_database! {
         for (arguments, settings, wrong) in [
             (&set[..], &settings[1..], "the variable ORDERS_SECRET_HOOK is not set"),
             (&set, &settings[..1], "http:// requires --allow-private"),
-            (&["erp", "check", "--tenant", "other"], &settings[..], "tenant 'other' has no ERP"),
+            (&["erp", "check", "--tenant", "other"], &settings[..], "there is no tenant 'other'"),
             (&["erp", "set", "--tenant", "other", "--kind", "sandbox"], &settings, "there is no tenant 'other'"),
             (&["erp", "set", "--tenant", "acme", "--kind", "webhook", "--url", &url, "--secret-env", "HOME"], &settings, "begins with ORDERS_SECRET_"),
         ] {

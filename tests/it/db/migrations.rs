@@ -18,7 +18,8 @@ use super::upgrade::{DIALECTS, Saved};
 const MIGRATE_OFF: (&str, &str) = ("ORDERS_MIGRATE", "off");
 
 /// One of each kind of command that works with the database, and exits with 1 if it fails.
-const GUARDED_COMMANDS: [&str; 16] = [
+const GUARDED_COMMANDS: [&str; 17] = [
+    "status",
     "serve",
     "relay",
     "migrate",

@@ -131,7 +131,7 @@ on_both_databases! {
         assert_eq!(world.count("inbox_events"), 1, "a paused shop does not notice");
         world.database().execute("UPDATE shops SET next_poll_at = '2999-01-01 00:00:00'");
         assert!(run(&[&["shop", "resume"], &place[..]].concat()).0 && is_polled_soon(&world));
-        assert!(run(&["shop", "list"]).1.ends_with("\tactive\n"));
+        assert!(run(&["shop", "list"]).1.contains("\tactive\t"));
         assert!(!world.database().everything().values().flatten().any(|row| row.contains("heslo")));
 
         let set = |channel, secret| run(&["shop", "set", "--tenant", TENANT, "--kind", "woocommerce", "--channel", channel, "--secret-env", secret]);

@@ -1,5 +1,6 @@
-//! The binary: start-up and shutdown, settings, logs, alerts and the cleaner.
+//! The binary: start-up and shutdown, the command line, settings, logs, alerts and the cleaner.
 
+mod command_line;
 mod hosting;
 mod logs;
 mod monitoring;

@@ -63,10 +63,7 @@ impl Card {
     }
 
     fn is_configured(&self) -> bool {
-        !matches!(
-            self.health.state,
-            HealthState::Missing | HealthState::NotUsed
-        )
+        self.health.state.is_configured()
     }
 
     fn is_paused(&self) -> bool {

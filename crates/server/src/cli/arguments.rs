@@ -7,33 +7,42 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use order_service::api;
 use order_service::config::{self, Config};
 use order_service::db::{self, Db, MigrationStatus, Pool};
 use order_service::id::TenantId;
 use order_service::telemetry::{COMMIT, VERSION, logging, trace};
 
+use super::list::ListOptions;
 use super::{
-    CliError, backup, erase, erp, key, mail, migrate, notify, person, prices, shop, stock,
+    CliError, backup, erase, erp, help, key, mail, migrate, notify, person, prices, shop, status,
+    stock,
 };
 use crate::app::{self, App, StandaloneRelay};
 use crate::cleaner::{self, Cleaner, Due, SweepStep};
 use crate::demo;
 
+#[cfg(test)]
+mod tests;
+
 #[derive(Parser)]
 #[command(
     name = "order-service",
     version,
-    about = "An order service with idempotent commands. Settings come from the environment and .env."
+    about = "An order service with idempotent commands. Settings come from the environment and .env.",
+    after_help = "Every command has its own --help. Every list takes --tenant and --json."
 )]
 struct Cli {
     #[command(subcommand)]
     command: Command,
 }
 
+// `help::TASKS` gives each command its place in `--help`.
 #[derive(Subcommand)]
 enum Command {
+    /// List the tenants with their connections, backlog and open issues, and say why orders wait.
+    Status(ListOptions),
     /// Create or migrate the database, then serve the API until SIGTERM or SIGINT.
     Serve,
     /// Apply pending database migrations, or list them.
@@ -51,8 +60,9 @@ enum Command {
         #[arg(long)]
         with_journal: bool,
     },
-    /// Run after restoring PostgreSQL from a backup, before starting the service. Pending messages
-    /// may have been delivered since the backup, so each is looked up before it is resent.
+    /// Prepare a PostgreSQL database that you have restored. Run it before you start the service.
+    ///
+    /// Pending messages may have been delivered since the backup, so none is resent blindly.
     Restored,
     /// Print the OpenAPI spec.
     Openapi,
@@ -60,13 +70,13 @@ enum Command {
     Settings,
     /// Run only the background delivery, until SIGTERM or SIGINT. Any number of relays may run.
     Relay,
-    /// Configure, check and reconcile a tenant's ERP connection.
+    /// Connect, check, pause and reconcile a tenant's ERP.
     #[command(subcommand)]
     Erp(erp::Command),
-    /// Configure and check a tenant's mail server.
+    /// Connect, check and pause a tenant's mail server.
     #[command(subcommand)]
     Mail(mail::Command),
-    /// Configure shops that send orders by webhook.
+    /// Connect, check and pause a tenant's shops.
     #[command(subcommand)]
     Shop(shop::Command),
     /// Sync stock levels from the ERP to shops.
@@ -83,10 +93,10 @@ enum Command {
     Retention(Retention),
     /// Permanently remove personal data from finished orders.
     Erase(erase::Erase),
-    /// Manage API keys.
+    /// Add, list and revoke API keys. A tenant's first key creates the tenant.
     #[command(subcommand)]
     Key(key::Command),
-    /// Manage the people who use the desk through single sign-on.
+    /// Add, list and remove the people who use the desk through single sign-on.
     #[command(subcommand)]
     Person(person::Command),
 }
@@ -106,7 +116,7 @@ enum Retention {
 
 /// Runs the subcommand that the arguments of the process name.
 pub(crate) fn main() -> ExitCode {
-    let result = run(Cli::parse().command);
+    let result = run(parse().command);
     match result {
         Ok(code) => code,
         // For example `order-service key list | head -1`.
@@ -116,6 +126,16 @@ pub(crate) fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Parses the arguments of the process. After a mistake or `--help`, the process ends here.
+fn parse() -> Cli {
+    let arguments: Vec<String> = std::env::args_os()
+        .map(|argument| argument.to_string_lossy().into_owned())
+        .collect();
+
+    let matches = help::arrange(Cli::command(), &arguments).get_matches();
+    Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }
 
 pub(super) fn is_broken_pipe(error: &(dyn std::error::Error + 'static)) -> bool {
@@ -155,6 +175,7 @@ fn run(command: Command) -> Result<ExitCode, CliError> {
     }
 
     match command {
+        Command::Status(options) => status::run(&config, &options)?,
         Command::Serve => serve(config)?,
         Command::Migrate(migrate) => return migrate::run(&config, &migrate),
         Command::Backup { file } => backup::backup(&config.database, &file)?,

@@ -1,14 +1,25 @@
-//! Saving and checking connections, shared by the subcommands `erp`, `mail` and `shop`.
+//! What the subcommands `erp`, `mail` and `shop` share: saving, checking, listing and pausing a
+//! connection.
 
-use order_service::access::api_key;
+use clap::Args;
 use order_service::access::audit_log::security::Action;
 use order_service::config::{Config, SECRET_PREFIX};
 use order_service::connections::connection::{self, Connection, Destination, NO_ERP};
 use order_service::db::{self, Db};
 use order_service::id::TenantId;
+use order_service::issues::health::{self, ConnectionId, Health, HealthState};
 use order_service::outbox::{self, relay};
+use serde_json::json;
 
-use super::{CliError, audit, describe_remote, printable, remote, report};
+use super::list::{ListOptions, Row};
+use super::{CliError, audit, describe_remote, printable, remote, report, require_tenant};
+
+#[derive(Args)]
+pub(crate) struct TenantName {
+    /// The tenant.
+    #[arg(long)]
+    pub(super) tenant: TenantId,
+}
 
 /// Like [`save`], for a connection whose secret a running service may not have read.
 pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(), CliError> {
@@ -30,9 +41,7 @@ pub(super) fn advise_restart(name: &str) {
 /// Validates and saves a tenant's connection.
 pub(super) fn save(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(), CliError> {
     let tenant = &wanted.tenant_id;
-    if !api_key::tenant_exists(db, tenant)? {
-        return Err(format!("there is no tenant '{tenant}'; 'key add' creates one").into());
-    }
+    require_tenant(db, tenant)?;
     if wanted
         .secret_name
         .as_ref()
@@ -130,11 +139,11 @@ fn print_dropped_mappings(before: &Connection, saved: &Connection) -> Result<(),
     Ok(())
 }
 
-/// Prints what operators have set at the desk, which `set` keeps.
+/// Prints the pause and the desk's mappings, which `set` keeps.
 fn print_operator_settings(connection: &Connection) -> Result<(), CliError> {
     if let Some(since) = connection.paused_at {
         report(format!(
-            "paused at the desk since {}; nothing is sent until it is resumed there",
+            "paused since {}; nothing is sent until it is resumed",
             db::rfc3339(since)
         ));
     }
@@ -174,6 +183,31 @@ pub(super) fn reject_unsupported(kind: &str, mut options: Vec<String>) -> Result
     .into())
 }
 
+/// A tenant's connection, or an error that says how to create it.
+pub(super) fn existing(
+    db: &mut Db,
+    tenant: &TenantId,
+    destination: Destination,
+) -> Result<Connection, CliError> {
+    require_tenant(db, tenant)?;
+
+    let found = connection::find(db, tenant, destination)?;
+    found.ok_or_else(|| not_connected(tenant, &ConnectionId::Outgoing(destination)))
+}
+
+fn not_connected(tenant: &TenantId, id: &ConnectionId) -> CliError {
+    let advice = match id {
+        ConnectionId::Outgoing(Destination::Erp | Destination::Refunds) => {
+            "no ERP; 'erp set' creates the connection".to_owned()
+        }
+        ConnectionId::Outgoing(Destination::Mail) => {
+            "no mail server; 'mail set' creates the connection".to_owned()
+        }
+        _ => format!("no connection {id}; 'status' shows its connections"),
+    };
+    format!("tenant '{tenant}' has {advice}").into()
+}
+
 /// Contacts the remote system of a connection and reports any problem.
 pub(super) fn check(
     config: &Config,
@@ -181,22 +215,10 @@ pub(super) fn check(
     tenant: &TenantId,
     destination: Destination,
 ) -> Result<(), CliError> {
-    let found = connection::find(db, tenant, destination)?.ok_or_else(|| match destination {
-        Destination::Erp | Destination::Refunds => {
-            format!("tenant '{tenant}' has no ERP; 'erp set' creates the connection")
-        }
-        Destination::Mail => {
-            format!("tenant '{tenant}' has no mail server; 'mail set' creates the connection")
-        }
-        Destination::Shop(_) => {
-            format!(
-                "tenant '{tenant}' has no connection to {destination}; 'shop notify' creates it"
-            )
-        }
-    })?;
+    let found = existing(db, tenant, destination)?;
     if let (Some(until), Some(reason)) = (found.paused_until, &found.pause_reason) {
         report(format!(
-            "paused until {}: {}",
+            "the circuit is open until {}: {}",
             db::rfc3339(until),
             printable(reason)
         ));
@@ -212,4 +234,95 @@ pub(super) fn check(
     ));
     print_choices(config, &found);
     Ok(())
+}
+
+/// Lists each tenant's connection to the ERP, or to the mail server.
+pub(super) fn list(
+    db: &mut Db,
+    options: &ListOptions,
+    destination: Destination,
+) -> Result<(), CliError> {
+    let id = ConnectionId::Outgoing(destination);
+    let mut rows = Vec::new();
+
+    for tenant in options.tenants(db)? {
+        let Some(health) = health_if_connected(db, &tenant, &id)? else {
+            continue;
+        };
+
+        let (state, backlog) = (health.state.as_str(), health.backlog.unwrap_or(0));
+        rows.push(Row {
+            json: json!({"tenant": tenant, "kind": health.kind, "state": state, "backlog": backlog}),
+            cells: [tenant.into(), health.kind, state.into(), backlog.to_string()],
+        });
+    }
+
+    options.print(["TENANT", "KIND", "STATE", "BACKLOG"], rows)
+}
+
+/// Pauses a connection, as the desk does.
+pub(super) fn pause(db: &mut Db, tenant: &TenantId, id: &ConnectionId) -> Result<(), CliError> {
+    let label = id.label();
+
+    // A second pause would hide since when the connection has been paused.
+    if health_of(db, tenant, id)?.state == HealthState::Paused {
+        report(format!("{label}: already paused"));
+        return Ok(());
+    }
+
+    let now = db.now()?;
+    id.set_paused(db, tenant, Some(now), now)?;
+    audit(
+        db,
+        tenant,
+        Action::ConnectionChanged,
+        &id.to_string(),
+        "paused",
+    )?;
+
+    report(format!(
+        "{label}: paused; everything is stored until 'resume'"
+    ));
+    Ok(())
+}
+
+/// Ends a pause, also one that has begun at the desk.
+pub(super) fn resume(db: &mut Db, tenant: &TenantId, id: &ConnectionId) -> Result<(), CliError> {
+    let label = id.label();
+
+    let health = health_of(db, tenant, id)?;
+    if health.state != HealthState::Paused {
+        report(format!(
+            "{label}: not paused; 'status' says why anything waits"
+        ));
+        return Ok(());
+    }
+
+    let now = db.now()?;
+    id.set_paused(db, tenant, None, now)?;
+    audit(
+        db,
+        tenant,
+        Action::ConnectionChanged,
+        &id.to_string(),
+        "resumed",
+    )?;
+
+    let backlog = health.backlog.unwrap_or(0);
+    report(format!("{label}: resumed, with {backlog} waiting"));
+    Ok(())
+}
+
+fn health_of(db: &mut Db, tenant: &TenantId, id: &ConnectionId) -> Result<Health, CliError> {
+    require_tenant(db, tenant)?;
+    health_if_connected(db, tenant, id)?.ok_or_else(|| not_connected(tenant, id))
+}
+
+fn health_if_connected(
+    db: &mut Db,
+    tenant: &TenantId,
+    id: &ConnectionId,
+) -> Result<Option<Health>, CliError> {
+    let mut all = health::of_tenant(db, tenant)?.into_iter();
+    Ok(all.find(|health| health.id == *id && health.state.is_configured()))
 }

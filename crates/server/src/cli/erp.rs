@@ -9,7 +9,10 @@ use order_service::config::Config;
 use order_service::connections::connection::{Connection, Destination, find};
 use order_service::db::{Db, rfc3339};
 use order_service::id::TenantId;
+use order_service::issues::health::ConnectionId;
 
+use super::connection::TenantName;
+use super::list::ListOptions;
 use super::reconcile::{self, Reconcile};
 use super::{CliError, connection, open_existing, print_changes, report};
 
@@ -20,6 +23,9 @@ mod test;
 
 use change::Changes;
 use options::ErpOptions;
+pub(super) use options::explain_options;
+
+const ERP: ConnectionId = ConnectionId::Outgoing(Destination::Erp);
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -27,22 +33,20 @@ pub(crate) enum Command {
     /// delivered to it.
     Set(Set),
     /// Print the connection's options, one in each line. Secrets are not shown.
-    Show {
-        /// The tenant.
-        #[arg(long)]
-        tenant: TenantId,
-    },
+    Show(TenantName),
     /// Change or remove some of the connection's options, and keep the others.
     ///
     /// A repeated option keeps its other values: --tax 19=15 replaces only the tax for 19 %.
     /// A new --url needs --allow-private again.
     Change(Change),
     /// Check that the ERP is reachable and accepts the credentials.
-    Check {
-        /// The tenant.
-        #[arg(long)]
-        tenant: TenantId,
-    },
+    Check(TenantName),
+    /// List the ERP connections with their state and backlog.
+    List(ListOptions),
+    /// Send nothing to the ERP and read nothing from it, until 'resume'. Orders are stored meanwhile.
+    Pause(TenantName),
+    /// End a pause, and send what has been waiting.
+    Resume(TenantName),
     /// Test a webhook's receiver against the rules of the guide. This creates orders in the ERP.
     Test(test::Test),
     /// Compare the orders here with the ERP's, and list what is missing, extra or different.
@@ -77,9 +81,14 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<ExitCode, CliErro
     let mut db = open_existing(config)?;
     match command {
         Command::Set(Set { tenant, erp }) => set(config, &mut db, erp.connection(&tenant)?)?,
-        Command::Show { tenant } => show(&mut db, &tenant)?,
+        Command::Show(TenantName { tenant }) => show(&mut db, &tenant)?,
         Command::Change(args) => change(config, &mut db, &args)?,
-        Command::Check { tenant } => connection::check(config, &mut db, &tenant, Destination::Erp)?,
+        Command::Check(TenantName { tenant }) => {
+            connection::check(config, &mut db, &tenant, Destination::Erp)?;
+        }
+        Command::List(options) => connection::list(&mut db, &options, Destination::Erp)?,
+        Command::Pause(TenantName { tenant }) => connection::pause(&mut db, &tenant, &ERP)?,
+        Command::Resume(TenantName { tenant }) => connection::resume(&mut db, &tenant, &ERP)?,
         Command::Reconcile(_) | Command::Test(_) => unreachable!("handled above"),
     }
     Ok(ExitCode::SUCCESS)
@@ -111,7 +120,7 @@ fn save(config: &Config, db: &mut Db, mut wanted: Connection) -> Result<(), CliE
 }
 
 fn show(db: &mut Db, tenant: &TenantId) -> Result<(), CliError> {
-    let current = existing(db, tenant)?;
+    let current = connection::existing(db, tenant, Destination::Erp)?;
 
     let options = given::of_connection(&current)?;
     for option in &options {
@@ -121,7 +130,7 @@ fn show(db: &mut Db, tenant: &TenantId) -> Result<(), CliError> {
 }
 
 fn change(config: &Config, db: &mut Db, args: &Change) -> Result<(), CliError> {
-    let current = existing(db, &args.tenant)?;
+    let current = connection::existing(db, &args.tenant, Destination::Erp)?;
     let before = given::of_connection(&current)?;
     given::check_complete(&current, &before)?;
 
@@ -137,12 +146,6 @@ fn change(config: &Config, db: &mut Db, args: &Change) -> Result<(), CliError> {
         connection::advise_restart(name);
     }
     Ok(())
-}
-
-fn existing(db: &mut Db, tenant: &TenantId) -> Result<Connection, CliError> {
-    let found = find(db, tenant, Destination::Erp)?;
-    let missing = format!("tenant '{tenant}' has no ERP; 'erp set' creates the connection");
-    Ok(found.ok_or(missing)?)
 }
 
 /// Each `erp set` replaces all options, so a forgotten one must not end in silence.

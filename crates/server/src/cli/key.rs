@@ -7,16 +7,18 @@ use clap::Subcommand;
 use order_service::access::api_key::{self, KeyInfo};
 use order_service::access::audit_log::security::Action;
 use order_service::config::{Config, DatabaseUrl};
-use order_service::db::{self, Db};
+use order_service::db::{self, Db, Timestamp};
 use order_service::id::TenantId;
+use serde_json::json;
 
+use super::list::{ListOptions, Row};
 use super::{CliError, audit, hint, open_existing};
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
     /// Create an API key, and its tenant and client if needed. The key is printed only once.
     Add {
-        /// The tenant: the company that owns the orders.
+        /// The tenant: the company that owns the orders. A new name creates a tenant.
         #[arg(long)]
         tenant: TenantId,
         /// The client: the application that uses the key.
@@ -29,8 +31,8 @@ pub(crate) enum Command {
         #[arg(long, value_parser = lifetime)]
         expires: Option<Duration>,
     },
-    /// List the keys: id, tenant, client, scopes, creation time, validity and last use, to about a minute.
-    List,
+    /// List the keys with their scopes, validity and last use, which lags by up to a minute.
+    List(ListOptions),
     /// Revoke a key. Every later request with it is rejected, including replays.
     Revoke {
         /// The key's id, as shown by 'key list'.
@@ -57,6 +59,7 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
             expires,
         } => {
             let scopes: Vec<&str> = scopes.iter().map(|scope| scope.trim()).collect();
+            let is_new_tenant = !api_key::tenant_exists(&mut db, &tenant)?;
             let key = api_key::issue_for(&mut db, &tenant, &client, &scopes, expires)?;
 
             // The entry comes before the output, so that nobody holds a key that the log lacks.
@@ -66,13 +69,19 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
             audit(&mut db, &tenant, Action::KeyAdded, &client, &detail)?;
 
             // Standard output holds only the key, for scripts.
+            if is_new_tenant {
+                hint(format!(
+                    "Created the new tenant '{tenant}'. Its orders wait until 'erp set' connects \
+                     an ERP. If the name is mistyped, run 'key revoke {key_id}'."
+                ));
+            }
             hint(format!(
                 "API key for tenant '{tenant}', client '{client}' in {} (shown only once):",
                 absolute(url)
             ));
             writeln!(stdout(), "{key}")?;
         }
-        Command::List => list(&mut db)?,
+        Command::List(options) => list(&mut db, &options)?,
         Command::Revoke { key_id } => {
             api_key::revoke(&mut db, &key_id)?;
             writeln!(
@@ -94,37 +103,54 @@ fn absolute(url: &DatabaseUrl) -> DatabaseUrl {
     }
 }
 
-fn list(db: &mut Db) -> Result<(), CliError> {
+fn list(db: &mut Db, options: &ListOptions) -> Result<(), CliError> {
     let now = db.now()?;
-    writeln!(
-        stdout(),
-        "ID\tTENANT\tCLIENT\tSCOPES\tCREATED\tVALIDITY\tLAST USE"
-    )?;
-    for key in api_key::list(db)? {
-        let KeyInfo {
-            key_id,
-            tenant_id,
-            client_id,
-            scopes,
+    let tenants = options.tenants(db)?;
+
+    let keys = api_key::list(db)?;
+    let listed = keys.iter().filter(|key| tenants.contains(&key.tenant_id));
+
+    let headings = [
+        "ID", "TENANT", "CLIENT", "SCOPES", "CREATED", "VALIDITY", "LAST USE",
+    ];
+    options.print(headings, listed.map(|key| row(key, now)).collect())
+}
+
+fn row(key: &KeyInfo, now: Timestamp) -> Row<7> {
+    let is_valid = !key.is_revoked && key.ends_at.is_none_or(|end| end > now);
+    let created_at = db::rfc3339(key.created_at);
+    let ends_at = key.ends_at.map(db::rfc3339);
+    let last_used_at = key.last_used_at.map(db::rfc3339);
+
+    let validity = match &ends_at {
+        None => "valid".to_owned(),
+        Some(end) if is_valid => format!("valid until {end}"),
+        Some(end) => format!("ended {end}"),
+    };
+    let last_use = match &last_used_at {
+        None => "never used".to_owned(),
+        Some(at) => format!("used {at}"),
+    };
+
+    Row {
+        json: json!({
+            "id": key.key_id,
+            "tenant": key.tenant_id,
+            "client": key.client_id,
+            "scopes": key.scopes.split(',').collect::<Vec<_>>(),
+            "createdAt": created_at,
+            "valid": is_valid,
+            "endsAt": ends_at,
+            "lastUsedAt": last_used_at,
+        }),
+        cells: [
+            key.key_id.clone(),
+            key.tenant_id.to_string(),
+            key.client_id.clone(),
+            key.scopes.clone(),
             created_at,
-            ends_at,
-            last_used_at,
-            is_revoked,
-        } = key;
-        let validity = match ends_at {
-            None => "valid".to_owned(),
-            Some(end) if end > now && !is_revoked => format!("valid until {}", db::rfc3339(end)),
-            Some(end) => format!("ended {}", db::rfc3339(end)),
-        };
-        let used = last_used_at.map_or_else(
-            || "never used".to_owned(),
-            |at| format!("used {}", db::rfc3339(at)),
-        );
-        let issued = db::rfc3339(created_at);
-        writeln!(
-            stdout(),
-            "{key_id}\t{tenant_id}\t{client_id}\t{scopes}\t{issued}\t{validity}\t{used}"
-        )?;
+            validity,
+            last_use,
+        ],
     }
-    Ok(())
 }

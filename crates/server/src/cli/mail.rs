@@ -5,21 +5,33 @@ use order_service::config::Config;
 use order_service::connections::connection::{Connection, Destination};
 use order_service::db::Db;
 use order_service::id::TenantId;
+use order_service::issues::health::ConnectionId;
+use serde_json::Value;
 use smtp::{KINDS, SMTP, Sender};
 
-use super::connection::{self, reject_unsupported};
-use super::{CliError, open_existing};
+use super::connection::{self, TenantName, reject_unsupported};
+use super::list::ListOptions;
+use super::{CliError, as_shell_word, open_existing, print_changes, report, without_query};
+
+const MAIL: ConnectionId = ConnectionId::Outgoing(Destination::Mail);
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Create or update a tenant's mail connection. Pending mails are then sent through it.
+    /// Create a tenant's mail connection, or replace all its options. Pending mails are then sent
+    /// through it.
     Set(Set),
+    /// Print the connection's options, one in each line. Secrets are not shown.
+    Show(TenantName),
+    /// Change or remove some of the connection's options, and keep the others.
+    Change(Change),
     /// Check that the mail server is reachable and accepts the credentials. Sends no mail.
-    Check {
-        /// The tenant.
-        #[arg(long)]
-        tenant: TenantId,
-    },
+    Check(TenantName),
+    /// List the mail connections with their state and backlog.
+    List(ListOptions),
+    /// Store the mails to customers instead of sending them, until 'resume'.
+    Pause(TenantName),
+    /// End a pause, and send what has been waiting.
+    Resume(TenantName),
 }
 
 #[derive(Args)]
@@ -47,52 +59,159 @@ pub(crate) struct Set {
     allow_private: bool,
 }
 
+#[derive(Args)]
+pub(crate) struct Change {
+    /// The tenant.
+    #[arg(long)]
+    tenant: TenantId,
+    #[command(flatten)]
+    changes: Changes,
+}
+
+#[derive(Args)]
+#[group(required = true, multiple = true)]
+struct Changes {
+    /// The mail server, as in 'mail set'. A new one needs --allow-private again.
+    #[arg(long)]
+    url: Option<String>,
+    /// The sender.
+    #[arg(long)]
+    from: Option<String>,
+    /// The user name.
+    #[arg(long)]
+    user: Option<String>,
+    /// The variable that holds the password.
+    #[arg(long)]
+    secret_env: Option<String>,
+    /// Allow this mail server a private or loopback address, and no encryption.
+    #[arg(long)]
+    allow_private: bool,
+    /// Remove an option; may be repeated.
+    #[arg(long, value_name = "NAME", value_parser = ["user", "secret-env", "allow-private"])]
+    remove: Vec<String>,
+}
+
 pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
-    let mut db = open_existing(config)?;
+    let db = &mut open_existing(config)?;
+
     match command {
-        Command::Set(set) => connect(config, &mut db, set),
-        Command::Check { tenant } => connection::check(config, &mut db, &tenant, Destination::Mail),
+        Command::Set(set) => connection::set(config, db, &set.connection()?),
+        Command::Show(TenantName { tenant }) => {
+            Set::stored(db, &tenant)?.lines().iter().for_each(report);
+            Ok(())
+        }
+        Command::Change(args) => change(config, db, args),
+        Command::Check(TenantName { tenant }) => {
+            connection::check(config, db, &tenant, Destination::Mail)
+        }
+        Command::List(options) => connection::list(db, &options, Destination::Mail),
+        Command::Pause(TenantName { tenant }) => connection::pause(db, &tenant, &MAIL),
+        Command::Resume(TenantName { tenant }) => connection::resume(db, &tenant, &MAIL),
     }
 }
 
-fn connect(config: &Config, db: &mut Db, set: Set) -> Result<(), CliError> {
-    let Set {
-        tenant,
-        kind,
-        url,
-        from,
-        user,
-        secret_env: secret_name,
-        allow_private,
-    } = set;
-    let bare = Connection::new(&tenant, Destination::Mail, &kind);
-    if kind != SMTP {
+fn change(config: &Config, db: &mut Db, args: Change) -> Result<(), CliError> {
+    let Change { tenant, changes } = args;
+    let mut set = Set::stored(db, &tenant)?;
+    let before = set.lines();
+
+    let is_removed = |option: &str| changes.remove.iter().any(|name| name == option);
+    if is_removed("user") {
+        set.user = None;
+    }
+    if is_removed("secret-env") {
+        set.secret_env = None;
+    }
+
+    // The permission to reach a private address was given for the old URL.
+    let is_new_url = changes.url.is_some() && changes.url != set.url;
+    if is_new_url || is_removed("allow-private") {
+        set.allow_private = false;
+    }
+
+    let wanted = Set {
+        url: changes.url.or(set.url),
+        from: changes.from.or(set.from),
+        user: changes.user.or(set.user),
+        secret_env: changes.secret_env.clone().or(set.secret_env),
+        allow_private: changes.allow_private || set.allow_private,
+        ..set
+    };
+    if wanted.user.is_some() != wanted.secret_env.is_some() {
+        return Err("a connection has both --user and --secret-env, or neither".into());
+    }
+
+    connection::save(config, db, &wanted.connection()?)?;
+    print_changes(&before, &wanted.lines());
+
+    if let Some(name) = &changes.secret_env {
+        connection::advise_restart(name);
+    }
+    Ok(())
+}
+
+impl Set {
+    /// The options that have made the tenant's connection.
+    fn stored(db: &mut Db, tenant: &TenantId) -> Result<Set, CliError> {
+        let stored = connection::existing(db, tenant, Destination::Mail)?;
+        let sender: Value = serde_json::from_str(&stored.options)?;
+
+        Ok(Set {
+            tenant: stored.tenant_id,
+            kind: stored.kind,
+            url: stored.url,
+            from: sender["from"].as_str().map(str::to_owned),
+            user: sender["user"].as_str().map(str::to_owned),
+            secret_env: stored.secret_name,
+            allow_private: stored.allow_private,
+        })
+    }
+
+    /// The options that only a real mail server has, by name, with their printable values.
+    fn of_server(&self) -> Vec<(&'static str, String)> {
         let options = [
-            ("url", url),
-            ("from", from),
-            ("user", user),
-            ("secret-env", secret_name),
+            ("url", self.url.as_deref().map(without_query)),
+            ("from", self.from.as_deref().map(as_shell_word)),
+            ("user", self.user.as_deref().map(as_shell_word)),
+            ("secret-env", self.secret_env.as_deref().map(as_shell_word)),
+            ("allow-private", self.allow_private.then(String::new)),
         ];
-        let given = options
-            .into_iter()
-            .filter_map(|(name, given)| given.map(|_| name.to_owned()));
-        reject_unsupported(&kind, given.collect())?;
-        return connection::set(config, db, &bare);
+
+        let given = options.into_iter();
+        given
+            .filter_map(|(name, value)| Some((name, value?)))
+            .collect()
     }
-    let options = Sender {
-        from: from.as_deref().unwrap_or_default(),
-        user: user.as_deref(),
+
+    /// Each option as an operator gives it.
+    fn lines(&self) -> Vec<String> {
+        let mut lines = vec![format!("--kind {}", self.kind)];
+        for (name, value) in self.of_server() {
+            lines.push(format!("--{name} {value}").trim_end().to_owned());
+        }
+        lines
     }
-    .options();
-    connection::set(
-        config,
-        db,
-        &Connection {
-            url,
-            secret_name,
-            allow_private,
-            options,
+
+    /// Builds the connection. Fails on options that its kind does not have.
+    fn connection(&self) -> Result<Connection, CliError> {
+        let bare = Connection::new(&self.tenant, Destination::Mail, &self.kind);
+
+        if self.kind != SMTP {
+            let given = self.of_server().into_iter();
+            reject_unsupported(&self.kind, given.map(|(name, _)| name.to_owned()).collect())?;
+            return Ok(bare);
+        }
+
+        let sender = Sender {
+            from: self.from.as_deref().unwrap_or_default(),
+            user: self.user.as_deref(),
+        };
+        Ok(Connection {
+            url: self.url.clone(),
+            secret_name: self.secret_env.clone(),
+            allow_private: self.allow_private,
+            options: sender.options(),
             ..bare
-        },
-    )
+        })
+    }
 }

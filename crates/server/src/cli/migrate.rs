@@ -5,9 +5,10 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use order_service::config::{Config, DatabaseUrl, LogFormat};
-use order_service::db::{self, VersionMismatch};
+use order_service::db::{self, MigrationStatus, VersionMismatch};
+use serde_json::{Value, json};
 
-use super::CliError;
+use super::{CliError, list};
 use crate::app;
 
 #[derive(Args)]
@@ -20,7 +21,11 @@ pub(crate) struct Migrate {
 enum Command {
     /// List the migrations without changing anything. Exits with 1 if any is pending, or if the
     /// database is too old or too new for this version.
-    Status,
+    Status {
+        /// Print a JSON array instead of lines.
+        #[arg(long)]
+        json: bool,
+    },
     /// Drop all tables, with every order in them.
     DeleteAllData {
         /// Confirm the deletion.
@@ -46,7 +51,7 @@ pub(crate) fn run(config: &Config, migrate: &Migrate) -> Result<ExitCode, CliErr
                 ),
             )?;
         }
-        Some(Command::Status) => return status(url),
+        Some(Command::Status { json }) => return status(url, json),
         Some(Command::DeleteAllData { .. }) => {
             let reverted = db::revert(url)?;
             progress(
@@ -67,7 +72,7 @@ fn progress(config: &Config, line: &str) -> io::Result<()> {
     Ok(())
 }
 
-fn status(url: &DatabaseUrl) -> Result<ExitCode, CliError> {
+fn status(url: &DatabaseUrl, as_json: bool) -> Result<ExitCode, CliError> {
     let status = db::migration_status(url)?;
 
     // A list would call migrations pending that this version must not apply.
@@ -75,6 +80,37 @@ fn status(url: &DatabaseUrl) -> Result<ExitCode, CliError> {
         return Err(VersionMismatch::TooOld.into());
     }
 
+    if as_json {
+        list::print_json(entries(&status))?;
+    } else {
+        print_lines(url, &status)?;
+    }
+
+    status.require_supported()?;
+    Ok(if status.has_pending() {
+        ExitCode::FAILURE
+    } else {
+        ExitCode::SUCCESS
+    })
+}
+
+fn entries(status: &MigrationStatus) -> Vec<Value> {
+    let known = status.known.iter().map(|migration| {
+        let state = if migration.is_applied {
+            "applied"
+        } else {
+            "pending"
+        };
+        json!({"name": migration.name, "state": state, "compatible": migration.is_compatible})
+    });
+    let unknown = status.unknown.iter().map(|migration| {
+        json!({"name": migration.version, "state": "unknown", "compatible": migration.is_compatible})
+    });
+
+    known.chain(unknown).collect()
+}
+
+fn print_lines(url: &DatabaseUrl, status: &MigrationStatus) -> io::Result<()> {
     for migration in &status.known {
         let state = if migration.is_applied {
             "applied"
@@ -94,12 +130,5 @@ fn status(url: &DatabaseUrl) -> Result<ExitCode, CliError> {
 
     let pending = status.pending().count();
     let applied = status.known.len() - pending;
-    writeln!(stdout(), "{url}: {applied} applied, {pending} pending")?;
-
-    status.require_supported()?;
-    Ok(if pending == 0 {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
+    writeln!(stdout(), "{url}: {applied} applied, {pending} pending")
 }

@@ -5,7 +5,9 @@ pub(crate) mod backup;
 mod connection;
 pub(crate) mod erase;
 pub(crate) mod erp;
+mod help;
 pub(crate) mod key;
+mod list;
 pub(crate) mod mail;
 pub(crate) mod migrate;
 pub(crate) mod notify;
@@ -14,11 +16,13 @@ pub(crate) mod prices;
 pub(crate) mod reconcile;
 mod remote;
 pub(crate) mod shop;
+pub(crate) mod status;
 pub(crate) mod stock;
 
 use std::fmt::Display;
 use std::io::{Write, stderr, stdout};
 
+use order_service::access::api_key;
 use order_service::access::audit_log::security::{self, Action, Event};
 use order_service::config::Config;
 use order_service::db::Db;
@@ -35,6 +39,16 @@ pub(crate) fn open_existing(config: &Config) -> Result<Db, CliError> {
     let db = Db::open(&config.database)?;
     app::prepare_schema(config, app::migrate_unless_served)?;
     Ok(db)
+}
+
+/// Fails unless the tenant exists. Only `key add` creates one.
+fn require_tenant(db: &mut Db, tenant: &TenantId) -> Result<(), CliError> {
+    if api_key::tenant_exists(db, tenant)? {
+        return Ok(());
+    }
+
+    let advice = "'status' lists the tenants, and 'key add' creates one";
+    Err(format!("there is no tenant '{tenant}'; {advice}").into())
 }
 
 /// Records a security event in the tenant's audit log. Call it straight after the change, before

@@ -1,20 +1,19 @@
 //! `order-service notify`: who is told when orders need attention or a connection is down.
 
-use std::io::{Write, stdout};
-
 use clap::{Args, Subcommand};
 use notify::Notifier;
 use notify::plan::Notification;
 use notify::recipients::{self, Channel, Recipient};
-use order_service::access::api_key;
 use order_service::access::audit_log::security::Action;
 use order_service::config::{Config, SECRET_PREFIX};
 use order_service::connections::connection::{self, Destination};
 use order_service::db::{self, Db, Pools};
 use order_service::id::TenantId;
+use serde_json::json;
 use url::Url;
 
-use super::{CliError, audit, describe_remote, hint, open_existing, printable};
+use super::list::{ListOptions, Row, or_dash, or_never};
+use super::{CliError, audit, describe_remote, hint, open_existing, printable, require_tenant};
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -31,8 +30,8 @@ pub(crate) enum Command {
     },
     /// Stop notifying a recipient.
     Remove(RecipientName),
-    /// List the recipients: tenant, address, last notification and last error.
-    List,
+    /// List the recipients with their last notification and their last error.
+    List(ListOptions),
 }
 
 #[derive(Args)]
@@ -85,23 +84,35 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
             }
             record_in_audit_log(&mut db, &tenant, &format!("removed {}", address.get().1))?;
         }
-        Command::List => {
-            for tenant_id in api_key::tenants(&mut db)? {
-                for Recipient {
-                    address,
-                    sent_at,
-                    error,
-                    ..
-                } in recipients::of_tenant(&mut db, &tenant_id)?
-                {
-                    let sent = sent_at.map_or_else(|| "never".to_owned(), db::rfc3339);
-                    let error = printable(&error.unwrap_or_default());
-                    writeln!(stdout(), "{tenant_id}\t{address}\tnotified {sent}\t{error}")?;
-                }
-            }
-        }
+        Command::List(options) => list(&mut db, &options)?,
     }
     Ok(())
+}
+
+fn list(db: &mut Db, options: &ListOptions) -> Result<(), CliError> {
+    let mut rows = Vec::new();
+    for tenant in options.tenants(db)? {
+        rows.extend(recipients::of_tenant(db, &tenant)?.iter().map(row));
+    }
+
+    options.print(["TENANT", "ADDRESS", "LAST NOTIFIED", "ERROR"], rows)
+}
+
+fn row(recipient: &Recipient) -> Row<4> {
+    Row {
+        cells: [
+            recipient.tenant_id.to_string(),
+            recipient.address.clone(),
+            or_never(recipient.sent_at),
+            or_dash(recipient.error.as_deref()),
+        ],
+        json: json!({
+            "tenant": recipient.tenant_id,
+            "address": recipient.address,
+            "notifiedAt": recipient.sent_at.map(db::rfc3339),
+            "error": recipient.error,
+        }),
+    }
 }
 
 fn record_in_audit_log(db: &mut Db, tenant: &TenantId, detail: &str) -> Result<(), CliError> {
@@ -118,9 +129,7 @@ fn add(
 ) -> Result<(), CliError> {
     let tenant = &name.tenant;
     let (channel, address) = name.address.get();
-    if !api_key::tenant_exists(db, tenant)? {
-        return Err(format!("there is no tenant '{tenant}'; 'key add' creates one").into());
-    }
+    require_tenant(db, tenant)?;
     if channel == Channel::Webhook && !address.starts_with(SECRET_PREFIX) {
         return Err(
             format!("--webhook-env must name a variable that begins with {SECRET_PREFIX}").into(),

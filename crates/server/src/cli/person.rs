@@ -1,7 +1,5 @@
 //! `order-service person`: who may use the desk through single sign-on.
 
-use std::io::{Write, stdout};
-
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser};
 use clap::{Args, Subcommand};
 use order_service::access::api_key;
@@ -9,15 +7,17 @@ use order_service::access::api_key::person::{self, Grant, GrantedTo, Person, Rol
 use order_service::config::Config;
 use order_service::db::Db;
 use order_service::id::TenantId;
+use serde_json::json;
 
-use super::{CliError, open_existing, printable, report};
+use super::list::{ListOptions, Row, or_dash};
+use super::{CliError, open_existing, report};
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
     /// Grant a person access to a tenant's desk.
     Add(Add),
-    /// List the people: tenant, name, role, address, subject and state.
-    List,
+    /// List the people with their role, and whether they can sign in.
+    List(ListOptions),
     /// Remove a person's access to a tenant, and end their sessions.
     Remove(PersonName),
 }
@@ -65,7 +65,7 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
     let mut db = open_existing(config)?;
     match command {
         Command::Add(args) => add(config, &mut db, &args),
-        Command::List => list(config, &mut db),
+        Command::List(options) => list(config, &mut db, &options),
         Command::Remove(PersonName { tenant, name }) => {
             person::remove(&mut db, &tenant, &name)?;
             report(format!(
@@ -105,30 +105,61 @@ fn add(config: &Config, db: &mut Db, args: &Add) -> Result<(), CliError> {
     Ok(())
 }
 
-fn list(config: &Config, db: &mut Db) -> Result<(), CliError> {
-    writeln!(stdout(), "TENANT\tNAME\tROLE\tADDRESS\tSUBJECT\tSTATE")?;
+fn list(config: &Config, db: &mut Db, options: &ListOptions) -> Result<(), CliError> {
+    let tenants = options.tenants(db)?;
+
+    let mut rows = Vec::new();
     for person in person::list(db)? {
-        let state = state(config, db, &person)?;
-        writeln!(
-            stdout(),
-            "{}\t{}\t{}\t{}\t{}\t{state}",
-            person.tenant_id,
-            person.name,
-            person.role,
-            printable(person.email.as_deref().unwrap_or("-")),
-            printable(person.subject.as_deref().unwrap_or("-")),
-        )?;
+        if tenants.contains(&person.tenant_id) {
+            let obstacle = why_no_access(config, db, &person)?;
+            rows.push(row(&person, obstacle.as_deref()));
+        }
     }
-    Ok(())
+
+    options.print(
+        ["TENANT", "NAME", "ROLE", "ADDRESS", "SUBJECT", "STATE"],
+        rows,
+    )
 }
 
-/// Whether the person can sign in, and why not.
-fn state(config: &Config, db: &mut Db, person: &Person) -> Result<String, CliError> {
+fn row(person: &Person, obstacle: Option<&str>) -> Row<6> {
+    let state = match obstacle {
+        Some(obstacle) => format!("no access: {obstacle}"),
+        None => "has access".to_owned(),
+    };
+
+    Row {
+        cells: [
+            person.tenant_id.to_string(),
+            person.name.clone(),
+            person.role.to_string(),
+            or_dash(person.email.as_deref()),
+            or_dash(person.subject.as_deref()),
+            state,
+        ],
+        json: json!({
+            "tenant": person.tenant_id,
+            "name": person.name,
+            "role": person.role.as_str(),
+            "email": person.email,
+            "subject": person.subject,
+            "hasAccess": obstacle.is_none(),
+            "reason": obstacle,
+        }),
+    }
+}
+
+/// Why the person cannot sign in. `None` if they can.
+fn why_no_access(
+    config: &Config,
+    db: &mut Db,
+    person: &Person,
+) -> Result<Option<String>, CliError> {
     if config.oidc_issuer.as_ref() != Some(&person.issuer) {
-        return Ok(format!("no access: belongs to {}", person.issuer));
+        return Ok(Some(format!("belongs to {}", person.issuer)));
     }
     if api_key::find_valid(db, &person.key_hash)?.is_none() {
-        return Ok("no access: the person's key is revoked".to_owned());
+        return Ok(Some("the person's key is revoked".to_owned()));
     }
-    Ok("has access".to_owned())
+    Ok(None)
 }

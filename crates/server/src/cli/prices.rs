@@ -13,7 +13,8 @@ use order_service::id::TenantId;
 use stock_sync::prices::plan::PricePlan;
 use stock_sync::syncs;
 
-use super::stock::{print_status, shop_with_api, show_erp_progress, show_shop_progress, syncer};
+use super::list::ListOptions;
+use super::stock::{row, shop_with_api, show_erp_progress, show_shop_progress, syncer};
 use super::{CliError, audit, hint, open_existing, printable};
 
 #[derive(Subcommand)]
@@ -26,8 +27,8 @@ pub(crate) enum Command {
     Enable(Settings),
     /// Stop the sync. The shop keeps its prices.
     Disable(ShopName),
-    /// List the syncs: tenant, channel, limit, last complete round and last error.
-    Status,
+    /// List the syncs with their last complete round and their last error.
+    Status(ListOptions),
 }
 
 #[derive(Args)]
@@ -75,12 +76,14 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
             }
             record(&mut db, &name, "disabled")?;
         }
-        Command::Status => {
-            for sync in stock_syncs::all(&mut db)? {
-                if sync.prices_enabled {
-                    print_status(&sync, &format!("limit {} %", sync.price_limit))?;
-                }
+        Command::Status(options) => {
+            let mut rows = Vec::new();
+            for tenant in options.tenants(&mut db)? {
+                let syncs = stock_syncs::of_tenant(&mut db, &tenant)?;
+                let enabled = syncs.iter().filter(|sync| sync.prices_enabled);
+                rows.extend(enabled.map(|sync| row(sync, "limitPercent", sync.price_limit)));
             }
+            options.print(["TENANT", "CHANNEL", "LIMIT %", "SYNCED", "PROBLEM"], rows)?;
         }
     }
     Ok(())

@@ -7,7 +7,6 @@ use clap::{Args, Subcommand};
 use connector::shop::{KEY_IN_URL, ShopConnector};
 use inbox::queries::{applied_snapshots, event_queue};
 use inbox::{ShopApis, save_shop};
-use order_service::access::api_key;
 use order_service::access::audit_log::security::Action;
 use order_service::config::{Config, SECRET_PREFIX};
 use order_service::connections::connection::{Connection, Destination, NO_ERP};
@@ -19,13 +18,18 @@ use order_service::issues::health::ConnectionId;
 use serde_json::{Value, json};
 use webhook::ShopWebhook;
 
-use super::{CliError, audit, connection, describe_remote, hint, open_existing, printable};
+use super::list::ListOptions;
+use super::{
+    CliError, audit, connection, describe_remote, hint, open_existing, printable, require_tenant,
+};
 
 mod change;
 mod connect;
+mod known;
 mod unread_fields;
 
 use connect::base_url;
+use known::KnownShop;
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -43,11 +47,11 @@ pub(crate) enum Command {
     /// Show a shop's status: its secret, its last event, the checkout fields that nothing reads,
     /// and whether its API responds.
     Check(ShopName),
-    /// List the shops: tenant, channel, kind, webhook path and state.
-    List,
-    /// Store a shop's webhook events without processing them, until 'resume'.
+    /// List the shops: those that send webhooks, and those that are only notified.
+    List(ListOptions),
+    /// Apply none of a shop's events and send it nothing, until 'resume'. Both are stored meanwhile.
     Pause(ShopName),
-    /// Process the stored events of a paused shop, and continue.
+    /// End a pause, and go on with what has been waiting.
     Resume(ShopName),
 }
 
@@ -146,67 +150,36 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
         Command::Notify(args) => notify(config, &mut db, args)?,
         Command::Show(shop_name) => change::show(&mut db, &shop_name)?,
         Command::Change(args) => change::run(&mut db, &args)?,
-        Command::Check(shop_name) => {
-            let outbound = order_service::connections::connection::find(
-                &mut db,
-                &shop_name.tenant,
-                destination(&shop_name)?,
-            )?;
-            if let Some(outbound) = outbound.filter(|outbound| outbound.kind != NO_ERP) {
-                connection::check(config, &mut db, &shop_name.tenant, outbound.destination)?;
-                // A custom shop only receives notifications; it sends its orders through the API.
-                if shop::find(&mut db, &shop_name.tenant, &shop_name.channel)?.is_none() {
-                    return Ok(());
-                }
+        Command::Check(ShopName { tenant, channel }) => {
+            let known = KnownShop::find(&mut db, &tenant, &channel)?;
+            if let Some(notified) = &known.notified {
+                connection::check(config, &mut db, &tenant, notified.destination)?;
             }
-            let shop = find(&mut db, &shop_name)?;
-            check(config, &mut db, &shop)?;
-        }
-        Command::List => {
-            for Shop {
-                tenant_id,
-                channel,
-                kind,
-                path,
-                paused_at,
-                ..
-            } in shop::all(&mut db)?
-            {
-                let state = paused_at.map_or_else(
-                    || "active".to_owned(),
-                    |at| format!("paused {}", db::rfc3339(at)),
-                );
-                writeln!(
-                    stdout(),
-                    "{tenant_id}\t{channel}\t{kind}\t{}{path}\t{state}",
-                    shop::WEBHOOK_PREFIX
-                )?;
+            if let Some(shop) = &known.registered {
+                check(config, &mut db, shop)?;
             }
         }
-        Command::Pause(shop_name) => {
-            let known = find(&mut db, &shop_name)?;
-            let now = db.now()?;
-            shop::set_paused(
-                &mut db,
-                &known.tenant_id,
-                &known.channel,
-                known.paused_at.or(Some(now)),
-            )?;
-            record_in_audit_log(&mut db, &known, "paused")?;
+        Command::List(options) => known::list(&mut db, &options)?,
+        Command::Pause(ShopName { tenant, channel }) => {
+            for id in KnownShop::find(&mut db, &tenant, &channel)?.connections() {
+                connection::pause(&mut db, &tenant, &id)?;
+            }
         }
-        Command::Resume(shop_name) => {
-            let known = find(&mut db, &shop_name)?;
-            shop::set_paused(&mut db, &known.tenant_id, &known.channel, None)?;
-            record_in_audit_log(&mut db, &known, "resumed")?;
+        Command::Resume(ShopName { tenant, channel }) => {
+            for id in KnownShop::find(&mut db, &tenant, &channel)?.connections() {
+                connection::resume(&mut db, &tenant, &id)?;
+            }
         }
     }
     Ok(())
 }
 
-fn find(db: &mut Db, ShopName { tenant, channel }: &ShopName) -> Result<Shop, CliError> {
-    let found = shop::find(db, tenant, channel)?;
-    Ok(found.ok_or_else(|| {
-        format!("tenant '{tenant}' has no shop '{channel}'; 'shop list' shows them")
+/// A shop that sends webhooks, and therefore has settings.
+pub(super) fn registered(db: &mut Db, tenant: &TenantId, channel: &str) -> Result<Shop, CliError> {
+    let known = KnownShop::find(db, tenant, channel)?;
+
+    Ok(known.registered.ok_or_else(|| {
+        format!("shop '{channel}' is only notified, as 'shop notify' has set it up; this needs 'shop connect'")
     })?)
 }
 
@@ -296,9 +269,7 @@ fn prepare(
     args: &Set,
 ) -> Result<(Shop, &'static dyn ShopConnector), CliError> {
     let ShopName { tenant, channel } = &args.shop_name;
-    if !api_key::tenant_exists(db, tenant)? {
-        return Err(format!("there is no tenant '{tenant}'; 'key add' creates one").into());
-    }
+    require_tenant(db, tenant)?;
     if !shop::is_channel(channel) {
         return Err(
             "--channel must have 1 to 64 visible ASCII characters, such as woocommerce/sk".into(),
@@ -411,12 +382,8 @@ fn save(db: &mut Db, shop: &Shop, from: Option<NaiveDate>) -> Result<(), CliErro
         Some(shop.secret_variable()),
         shop.allow_private,
     );
-    record_in_audit_log(db, shop, &detail)
-}
-
-fn record_in_audit_log(db: &mut Db, shop: &Shop, detail: &str) -> Result<(), CliError> {
     let id = ConnectionId::Import(shop.channel.clone()).to_string();
-    audit(db, &shop.tenant_id, Action::ConnectionChanged, &id, detail)
+    audit(db, &shop.tenant_id, Action::ConnectionChanged, &id, &detail)
 }
 
 /// The shop's settings, and the date from which orders are imported: the requested one, else the

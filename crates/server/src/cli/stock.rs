@@ -3,19 +3,20 @@
 use std::io::{Write, stdout};
 
 use clap::{Args, Subcommand};
-use order_service::access::api_key;
 use order_service::access::audit_log::security::Action;
 use order_service::commands::Service;
 use order_service::config::Config;
+use order_service::connections::shop::Shop;
 use order_service::connections::shop::stock_syncs::{self, StockSync};
-use order_service::connections::shop::{self, Shop};
 use order_service::db::{self, Db, Pools};
 use order_service::id::TenantId;
 use order_service::issues::health::ConnectionId;
+use serde_json::json;
 use stock_sync::plan::{StockChange, StockPlan};
 use stock_sync::{StockSyncer, syncs};
 
-use super::{CliError, audit, hint, open_existing, printable};
+use super::list::{ListOptions, Row, or_dash, or_never};
+use super::{CliError, audit, hint, open_existing, printable, require_tenant, shop};
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -25,8 +26,8 @@ pub(crate) enum Command {
     Enable(Settings),
     /// Stop the sync. The shop keeps its quantities.
     Disable(SyncName),
-    /// List the syncs: tenant, channel, buffer, last complete round and last error.
-    Status,
+    /// List the syncs with their last complete round and their last error.
+    Status(ListOptions),
 }
 
 #[derive(Args)]
@@ -73,33 +74,43 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
             }
             record_in_audit_log(&mut db, &name, "disabled")?;
         }
-        Command::Status => {
-            for sync in stock_syncs::all(&mut db)? {
-                if sync.stock_enabled {
-                    print_status(&sync, &format!("buffer {}", sync.buffer))?;
-                }
+        Command::Status(options) => {
+            let mut rows = Vec::new();
+            for tenant in options.tenants(&mut db)? {
+                let syncs = stock_syncs::of_tenant(&mut db, &tenant)?;
+                let enabled = syncs.iter().filter(|sync| sync.stock_enabled);
+                rows.extend(enabled.map(|sync| row(sync, "buffer", sync.buffer)));
             }
+            options.print(["TENANT", "CHANNEL", "BUFFER", "SYNCED", "PROBLEM"], rows)?;
         }
     }
     Ok(())
 }
 
-/// Prints one line about a sync, with the `setting` of its stock or of its prices.
-pub(super) fn print_status(sync: &StockSync, setting: &str) -> Result<(), CliError> {
-    let synced = sync
-        .synced_at
-        .map_or_else(|| "never".to_owned(), db::rfc3339);
+/// A sync as the entry of a list, with one setting of its stock or of its prices.
+pub(super) fn row(sync: &StockSync, setting: &str, value: i32) -> Row<5> {
     let problem = match sync.paused_at {
         Some(at) => format!("paused at the desk since {}", db::rfc3339(at)),
-        None => printable(sync.error.as_deref().unwrap_or_default()),
+        None => or_dash(sync.error.as_deref()),
     };
 
-    let (tenant_id, channel) = (&sync.tenant_id, &sync.channel);
-    writeln!(
-        stdout(),
-        "{tenant_id}\t{channel}\t{setting}\tsynced {synced}\t{problem}"
-    )?;
-    Ok(())
+    Row {
+        cells: [
+            sync.tenant_id.to_string(),
+            sync.channel.clone(),
+            value.to_string(),
+            or_never(sync.synced_at),
+            problem,
+        ],
+        json: json!({
+            "tenant": sync.tenant_id,
+            "channel": sync.channel,
+            setting: value,
+            "syncedAt": sync.synced_at.map(db::rfc3339),
+            "pausedSince": sync.paused_at.map(db::rfc3339),
+            "error": sync.error,
+        }),
+    }
 }
 
 fn record_in_audit_log(db: &mut Db, name: &SyncName, detail: &str) -> Result<(), CliError> {
@@ -112,9 +123,7 @@ fn find_shop(
     db: &mut Db,
     SyncName { tenant, channel }: &SyncName,
 ) -> Result<Option<Shop>, CliError> {
-    if !api_key::tenant_exists(db, tenant)? {
-        return Err(format!("there is no tenant '{tenant}'; 'key add' creates one").into());
-    }
+    require_tenant(db, tenant)?;
     let Some(channel) = channel else {
         return Ok(None);
     };
@@ -127,10 +136,7 @@ pub(super) fn shop_with_api(
     tenant: &TenantId,
     channel: &str,
 ) -> Result<Shop, CliError> {
-    let shop = shop::find(db, tenant, channel)?;
-    let shop = shop.ok_or_else(|| {
-        format!("tenant '{tenant}' has no shop '{channel}'; 'shop list' shows them")
-    })?;
+    let shop = shop::registered(db, tenant, channel)?;
     if shop.url.is_none() {
         return Err(
             "the sync needs the shop's API: give 'shop set' --url and --api-key-env".into(),

@@ -7,7 +7,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, Error, FromArgMatches};
 
 use super::given::GivenOption;
-use super::options::{ALLOW_PRIVATE, URL, all_options, help_heading};
+use super::options::{ALLOW_PRIVATE, URL, all_options, overview};
 use crate::cli::CliError;
 
 const REMOVE: &str = "remove";
@@ -33,8 +33,8 @@ impl Args for Changes {
 
         let options = all_options()
             .into_iter()
-            .map(|(option, kinds)| on_its_own(&option).help_heading(help_heading(&kinds)));
-        command.arg(remove).args(options)
+            .map(|(option, _)| on_its_own(&option).hide(true));
+        command.arg(remove).args(options).after_help(overview())
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -46,7 +46,6 @@ impl Args for Changes {
 fn on_its_own(option: &Arg) -> Arg {
     let alone = Arg::new(option.get_id().clone())
         .long(option.get_long().unwrap_or_default().to_owned())
-        .help(option.get_help().cloned().unwrap_or_default())
         .action(option.get_action().clone());
     if !option.get_action().takes_values() {
         return alone;

@@ -27,21 +27,16 @@ impl Args for ErpOptions {
             .value_name("KIND")
             .required(true)
             .value_parser(names)
-            .help("The kind of ERP");
-        command
-            .arg(kind)
-            .args(all_options().into_iter().map(|(option, kinds)| {
-                let option = option.help_heading(help_heading(&kinds));
-                if !option.is_required_set() {
-                    return option;
-                }
-                let help = option
-                    .get_help()
-                    .map(ToString::to_string)
-                    .unwrap_or_default();
-                let option = option.required(false).help(format!("{help} [required]"));
-                option.required_if_eq_any(kinds.into_iter().map(|kind| (KIND, kind)))
-            }))
+            .help(
+                "The kind of ERP. sandbox is built in, for trials. none declares that the tenant \
+                 has no ERP, and withdraws its pending messages; to keep them, use 'erp pause'",
+            );
+
+        // `explain_options` shows those of one kind.
+        let options = all_options()
+            .into_iter()
+            .map(|(option, kinds)| required_only_for(option, kinds).hide(true));
+        command.arg(kind).args(options).after_help(overview())
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -49,9 +44,57 @@ impl Args for ErpOptions {
     }
 }
 
-/// The heading of the options that these kinds of ERP have.
-pub(super) fn help_heading(kinds: &[&str]) -> String {
-    format!("Options of {}", kinds.join(" and "))
+/// Lets a required option be omitted for all other kinds of ERP.
+fn required_only_for(option: Arg, kinds: Vec<&'static str>) -> Arg {
+    if !option.is_required_set() {
+        return option;
+    }
+
+    let help = option.get_help().cloned().unwrap_or_default();
+    option
+        .required(false)
+        .required_if_eq_any(kinds.into_iter().map(|kind| (KIND, kind)))
+        .help(format!("{help} [required]"))
+}
+
+/// The names of each kind's options, for a help that explains none of them.
+pub(super) fn overview() -> String {
+    let mut lines =
+        vec!["Each kind has its own options. 'erp set --kind KIND --help' explains them.".into()];
+
+    for driver in drivers() {
+        let names: Vec<String> = options_of(&*driver)
+            .iter()
+            .map(|option| format!("--{}", option.get_long().unwrap_or_default()))
+            .collect();
+        if names.is_empty() {
+            continue;
+        }
+
+        lines.push(format!("\n  {}:", driver.name()));
+        for some_names in names.chunks(5) {
+            lines.push(format!("    {}", some_names.join("  ")));
+        }
+    }
+    lines.join("\n")
+}
+
+/// Makes the help of `erp set` explain the options of one kind, in place of the overview.
+pub(in crate::cli) fn explain_options(set: Command, kind: &str) -> Command {
+    let Some(driver) = driver(kind) else {
+        return set;
+    };
+    let own = options_of(&*driver);
+
+    set.after_help(None::<&str>).mut_args(|option| {
+        let is_own = own.iter().any(|other| other.get_id() == option.get_id());
+        if !is_own {
+            return option;
+        }
+        option
+            .hide(false)
+            .help_heading(format!("Options of {kind}"))
+    })
 }
 
 /// Each option with the kinds of ERP that have it. Kinds that share an option must agree on its

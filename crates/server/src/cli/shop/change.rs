@@ -5,13 +5,13 @@
 
 use clap::Args;
 use connector::shop::KEY_IN_URL;
-use order_service::connections::connection::{self, Connection};
+use order_service::connections::connection::Connection;
 use order_service::connections::connectors;
-use order_service::connections::shop::{self, Shop};
+use order_service::connections::shop::Shop;
 use order_service::db::Db;
 use serde_json::{Map, Value};
 
-use super::{ShopName, destination, find, save};
+use super::{KnownShop, ShopName, registered, save};
 use crate::cli::{CliError, as_shell_word, hint, print_changes, printable, report, without_query};
 
 type Settings = Map<String, Value>;
@@ -35,14 +35,13 @@ pub(crate) struct Change {
 
 /// Prints how a shop is registered, and how it is notified. A custom shop is only notified.
 pub(super) fn show(db: &mut Db, shop_name: &ShopName) -> Result<(), CliError> {
-    let notified = connection::find(db, &shop_name.tenant, destination(shop_name)?)?;
-    let is_registered = shop::find(db, &shop_name.tenant, &shop_name.channel)?.is_some();
+    let known = KnownShop::find(db, &shop_name.tenant, &shop_name.channel)?;
 
-    if is_registered || notified.is_none() {
-        show_registration(&find(db, shop_name)?)?;
+    if let Some(shop) = &known.registered {
+        show_registration(shop)?;
     }
-    if let Some(notified) = notified {
-        show_notifications(&notified)?;
+    if let Some(notified) = &known.notified {
+        show_notifications(notified)?;
     }
     Ok(())
 }
@@ -88,7 +87,7 @@ fn show_notifications(notified: &Connection) -> Result<(), CliError> {
 }
 
 pub(super) fn run(db: &mut Db, args: &Change) -> Result<(), CliError> {
-    let known = find(db, &args.shop_name)?;
+    let known = registered(db, &args.shop_name.tenant, &args.shop_name.channel)?;
     let before: Settings = serde_json::from_str(&known.settings)?;
 
     let mut after = before.clone();

@@ -32,7 +32,7 @@ on_either_database! {
         for (arguments, settings, wrong) in [
             (&set[..], &settings[1..], "the variable ORDERS_SECRET_HOOK is not set"),
             (&check, &settings[..1], "in a private network"),
-            (&["mail", "check", "--tenant", "other"], &settings[..], "tenant 'other' has no mail server"),
+            (&["mail", "check", "--tenant", "other"], &settings[..], "there is no tenant 'other'"),
             (&["mail", "set", "--tenant", "other", "--kind", "sandbox"], &settings, "there is no tenant 'other'"),
             (&["mail", "set", "--tenant", "acme", "--kind", "smtp", "--url", &url, "--from", "nobody"], &settings, "--from must be an email address"),
             (&["mail", "set", "--tenant", "acme", "--kind", "smtp", "--url", &url, "--from", FROM, "--user", "x", "--secret-env", "HOME"], &settings, "begins with ORDERS_SECRET_"),

@@ -1,0 +1,268 @@
+//! An operator with only the command line: `status`, the lists, and the verbs that ERP, mail and
+//! shop share. The server's unit tests check that no command lacks one of them.
+
+use serde_json::{Value, json};
+use support::database::{Database, Dialect};
+use support::erp::{FakeErp, Step};
+use support::ports::UNREACHABLE;
+use support::process;
+use support::relay::{self, ManualRelay, SECRET, create, shop_with};
+use support::world::{TENANT, World, issue_api_key, on_both_databases};
+
+/// Runs a command whose words are separated by blanks. Returns its output, or else its error.
+fn try_run(database: &Database, command: &str) -> Result<String, String> {
+    let arguments: Vec<&str> = command.split_whitespace().collect();
+    let output = process::run(database.url(), &arguments, &[SECRET]);
+
+    if !output.status.success() {
+        return Err(String::from_utf8_lossy(&output.stderr).into_owned());
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+#[track_caller]
+fn run(database: &Database, command: &str) -> String {
+    try_run(database, command).expect(command)
+}
+
+#[track_caller]
+fn entries(database: &Database, list: &str) -> Vec<Value> {
+    serde_json::from_str(&run(database, &format!("{list} --json"))).expect("it is a JSON array")
+}
+
+#[track_caller]
+fn assert_status_says(database: &Database, phrases: &[&str]) {
+    let status = run(database, "status");
+    for phrase in phrases {
+        assert!(status.contains(phrase), "'{phrase}' is not in:\n{status}");
+    }
+}
+
+/// A database with the tenants `acme` and `beta`, and no running service.
+fn two_tenants() -> Database {
+    let database = Database::migrated(Dialect::Sqlite);
+    for tenant in ["acme", "beta"] {
+        issue_api_key(&database, tenant, "shop", &["orders:read", "orders:write"]);
+    }
+    database
+}
+
+/// The options of a remote system that is never contacted.
+fn remote(scheme: &str) -> String {
+    format!(
+        "--url {scheme}://{UNREACHABLE} --secret-env {} --allow-private",
+        SECRET.0
+    )
+}
+
+on_both_databases! {
+    async fn status_says_why_an_order_waits(world: World) {
+        let database = world.database();
+        let erp = FakeErp::start();
+        let relay = ManualRelay::new(&world, &[("ORDERS_RETRY_CAP", "1h")]);
+
+        create(&world.shop(), "1").await;
+        assert_status_says(database, &["ERP: missing", "1 waiting", "erp set --tenant acme"]);
+
+        relay::connect(&world, TENANT, &erp, "lookup");
+        assert_status_says(database, &["erp (webhook) healthy", "no relay is running"]);
+
+        run(database, "erp pause --tenant acme");
+        assert_eq!(relay.step().await, 0);
+        assert_status_says(database, &["ERP: paused since", "order-service erp resume --tenant acme"]);
+
+        run(database, "erp resume --tenant acme");
+        erp.script(&[Step::Status(503)]);
+        assert_eq!(relay.step().await, 1);
+        database.execute("UPDATE outbox SET next_attempt_at = '2999-01-01 00:00:00'");
+        assert_status_says(database, &["The last attempt has failed", "503", "is due at 2999-01-01"]);
+
+        relay::make_due(&world);
+        erp.script(&[Step::Status(401)]);
+        assert_eq!(relay.step().await, 1);
+        assert_status_says(database, &["ERP: circuit_open", "401", "erp check --tenant acme"]);
+
+        let audited = world.rows("SELECT reason FROM audit_log ORDER BY reason");
+        assert_eq!(audited, [json!({"reason": "paused"}), json!({"reason": "resumed"})]);
+    }
+
+    async fn status_quotes_an_issue_and_is_one_line_for_a_tenant_without_any(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
+        world.caller("beta", "shop", &["orders:read"]);
+        erp.script(&[Step::Status(422)]);
+        let (order_id, _) = create(&shop_with(&world, &erp, "lookup"), "1").await;
+        assert_eq!(relay.step().await, 1);
+
+        let database = world.database();
+        assert_status_says(database, &["Open issues: 1", &format!("order_rejected ({order_id})"), "422"]);
+        assert_eq!(run(database, "status --tenant beta").lines().count(), 2);
+
+        let tenants = entries(database, "status");
+        let counts: Vec<Value> = tenants.iter().map(|one| json!([one["tenant"], one["backlog"], one["openIssues"]])).collect();
+        assert_eq!(counts, [json!(["acme", 0, 1]), json!(["beta", 0, 0])]);
+    }
+}
+
+#[test]
+fn a_list_shows_only_the_named_tenant_and_rejects_a_mistyped_one() {
+    let database = two_tenants();
+    for tenant in ["acme", "beta"] {
+        run(
+            &database,
+            &format!("erp set --tenant {tenant} --kind sandbox"),
+        );
+        run(
+            &database,
+            &format!("mail set --tenant {tenant} --kind sandbox"),
+        );
+        run(&database, &format!("stock enable --tenant {tenant}"));
+    }
+
+    for list in [
+        "status",
+        "key list",
+        "erp list",
+        "mail list",
+        "stock status",
+    ] {
+        let all = entries(&database, list);
+        let of_beta = entries(&database, &format!("{list} --tenant beta"));
+
+        assert!(
+            !of_beta.is_empty() && all.len() == 2 * of_beta.len(),
+            "{list}"
+        );
+        assert!(
+            of_beta.iter().all(|entry| entry["tenant"] == "beta"),
+            "{list}"
+        );
+    }
+
+    for list in ["key list", "person list", "notify list", "prices status"] {
+        let error = try_run(&database, &format!("{list} --tenant bta")).expect_err(list);
+        assert!(error.contains("there is no tenant 'bta'"), "{error}");
+    }
+}
+
+#[test]
+fn keys_are_listed_as_json() {
+    let keys = entries(&two_tenants(), "key list --tenant acme");
+
+    let expected = json!({
+        "id": keys[0]["id"], "tenant": "acme", "client": "shop",
+        "scopes": ["orders:read", "orders:write"], "createdAt": keys[0]["createdAt"],
+        "valid": true, "endsAt": null, "lastUsedAt": null,
+    });
+    assert_eq!(keys, [expected]);
+}
+
+#[test]
+fn key_add_says_when_it_creates_a_tenant() {
+    let database = two_tenants();
+
+    for (tenant, is_new) in [("acme", false), ("acmee", true)] {
+        let command = format!("key add --tenant {tenant} --client till --scopes orders:read");
+        let arguments: Vec<&str> = command.split(' ').collect();
+        let output = process::run(database.url(), &arguments, &[]);
+
+        let said = String::from_utf8_lossy(&output.stderr);
+        let announcement = format!("Created the new tenant '{tenant}'");
+        assert_eq!(said.contains(&announcement), is_new, "{said}");
+    }
+}
+
+#[test]
+fn a_shop_that_is_only_notified_is_listed_and_paused() {
+    let database = two_tenants();
+    let shop = "--tenant acme --channel web";
+    run(
+        &database,
+        &format!("shop notify {shop} --kind webhook {}", remote("http")),
+    );
+
+    let expected = json!({
+        "tenant": "acme", "channel": "web", "kind": null, "webhookPath": null,
+        "pausedSince": null, "notifiedBy": "webhook",
+    });
+    assert_eq!(entries(&database, "shop list"), [expected]);
+
+    run(&database, &format!("shop pause {shop}"));
+    assert_status_says(&database, &[&format!("order-service shop resume {shop}")]);
+
+    let error = try_run(&database, &format!("shop change {shop} --remove skus"));
+    assert!(error.is_err_and(|error| error.contains("is only notified")));
+}
+
+#[test]
+fn shop_pause_stops_both_directions() {
+    let database = two_tenants();
+    let shop = "--tenant acme --channel web";
+    run(
+        &database,
+        &format!(
+            "shop set {shop} --kind woocommerce --secret-env {}",
+            SECRET.0
+        ),
+    );
+    run(
+        &database,
+        &format!("shop notify {shop} --kind webhook {}", remote("http")),
+    );
+    let paused = || {
+        ["shops", "connections"]
+            .map(|table| database.count(&format!("{table} WHERE paused_at IS NOT NULL")))
+    };
+
+    run(&database, &format!("shop pause {shop}"));
+    assert_eq!(paused(), [1, 1]);
+    assert!(run(&database, &format!("shop pause {shop}")).contains("already paused"));
+
+    run(&database, &format!("shop resume {shop}"));
+    assert_eq!(paused(), [0, 0]);
+}
+
+#[test]
+fn a_connection_that_does_not_exist_cannot_be_paused() {
+    let database = two_tenants();
+
+    for (command, cause) in [
+        ("erp pause", "tenant 'acme' has no ERP"),
+        ("mail resume", "tenant 'acme' has no mail server"),
+        (
+            "shop pause --channel web",
+            "tenant 'acme' has no shop 'web'",
+        ),
+    ] {
+        let error = try_run(&database, &format!("{command} --tenant acme")).expect_err(command);
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn mail_change_keeps_what_it_does_not_name() {
+    let database = two_tenants();
+    let mail = |command: &str| try_run(&database, &format!("mail {command} --tenant acme"));
+    let login = format!("--user orders {}", remote("smtp"));
+    mail(&format!("set --kind smtp --from a@shop.example {login}")).expect("it is valid");
+
+    let printed = mail("change --from b@shop.example").expect("it is valid");
+    assert!(
+        printed.ends_with("removed: --from a@shop.example\nadded: --from b@shop.example\n"),
+        "{printed}"
+    );
+
+    for (change, cause) in [
+        ("--remove user", "both --user and --secret-env"),
+        ("--url smtp://127.0.0.2:25", "private network"),
+    ] {
+        let error = mail(&format!("change {change}")).expect_err(change);
+        assert!(error.contains(cause), "{error}");
+    }
+
+    mail("change --remove user --remove secret-env").expect("a server may need no login");
+    let shown = mail("show").expect("it exists");
+    let expected = format!(
+        "--kind smtp\n--url smtp://{UNREACHABLE}\n--from b@shop.example\n--allow-private\n"
+    );
+    assert_eq!(shown, expected);
+}
