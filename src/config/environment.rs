@@ -198,7 +198,7 @@ fn file_error(error: &dotenvy::Error) -> ConfigError {
 /// likely a typo that the operator expects to have an effect.
 ///
 /// # Errors
-/// The first unknown name, with the setting that replaces it or the most similar one.
+/// The first unknown name, with the setting that replaces it or that it resembles.
 pub fn reject_unknown<'a>(variables: impl Iterator<Item = &'a str>) -> Result<(), ConfigError> {
     let variables: Vec<&str> = variables
         .filter(|name| name.starts_with("ORDERS_"))
@@ -222,10 +222,7 @@ pub fn reject_unknown<'a>(variables: impl Iterator<Item = &'a str>) -> Result<()
         let is_setting = names().any(|known| known == name);
 
         if !(is_setting || is_injected) {
-            return Err(ConfigError::Unknown {
-                name: name.escape_debug().to_string(),
-                nearest: nearest(name),
-            });
+            return Err(not_a_setting(name));
         }
     }
     Ok(())
@@ -249,10 +246,20 @@ pub(super) fn warnings(variables: &BTreeMap<String, String>) -> Vec<String> {
     proxy.into_iter().collect()
 }
 
-fn nearest(name: &str) -> String {
-    names()
-        .min_by_key(|known| strsim::damerau_levenshtein(known, name))
-        .expect("there are settings")
+/// Suggests a setting only for a typo. `ORDERS_POOLSIZE` is one letter away from `ORDERS_POOL_SIZE`,
+/// but the nearest name to `ORDERS_WORKERS` has nothing to do with workers.
+fn not_a_setting(variable: &str) -> ConfigError {
+    const MOST_TYPOS: usize = 2;
+
+    let name = variable.escape_debug().to_string();
+    let nearest = names()
+        .map(|known| (strsim::damerau_levenshtein(&known, variable), known))
+        .min();
+
+    match nearest {
+        Some((typos, meant)) if typos <= MOST_TYPOS => ConfigError::Mistyped { name, meant },
+        _ => ConfigError::Unknown { name },
+    }
 }
 
 #[cfg(test)]

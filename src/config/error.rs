@@ -32,12 +32,18 @@ pub enum ConfigError {
         new: &'static str,
     },
     /// A variable has the prefix `ORDERS_`, but is not a setting.
-    #[error("{name} is not a setting: did you mean {nearest}? .env.example lists all settings")]
+    #[error("{name} is not a setting: remove it. .env.example lists all settings")]
     Unknown {
         /// The variable, escaped.
         name: String,
-        /// The setting with the most similar name.
-        nearest: String,
+    },
+    /// A variable has almost the name of a setting.
+    #[error("{name} is not a setting: did you mean {meant}? .env.example lists all settings")]
+    Mistyped {
+        /// The variable, escaped.
+        name: String,
+        /// The setting with that similar name.
+        meant: String,
     },
     /// A value is not valid UTF-8.
     #[error("{name} is not valid UTF-8")]

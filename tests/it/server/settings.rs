@@ -279,6 +279,23 @@ fn an_unknown_name_is_rejected_with_the_nearest_known_one() {
 }
 
 #[test]
+fn a_name_that_resembles_no_setting_gets_no_suggestion() {
+    for name in [
+        "ORDERS_WORKERS",
+        "ORDERS_DAILY_QUOTA",
+        "ORDERS_CLEANER_BATCH",
+        "ORDERS_PORT",
+    ] {
+        let rejected = config::reject_unknown([name].into_iter());
+        let line = rejected.expect_err("there is no such setting").to_string();
+        assert_eq!(
+            line,
+            format!("{name} is not a setting: remove it. .env.example lists all settings")
+        );
+    }
+}
+
+#[test]
 fn variables_that_kubernetes_injects_are_ignored() {
     let injected = ["ORDERS", "ORDERS_DB"].into_iter().flat_map(|service| {
         [
