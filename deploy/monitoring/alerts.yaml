@@ -1,6 +1,9 @@
 # Prometheus alerts. Add this file to `rule_files` in prometheus.yml. docs/runbook.md says what to do
 # for each alert. The thresholds suit a shop with a few orders an hour; adjust them to yours.
 #
+# Page on `critical`, and send `warning` to a ticket or a chat. Only an outage is critical: the
+# service is down, or orders do not get through. A question to a clerk can wait until morning.
+#
 # Metrics read from the database are the same in every process, so alerts take their maximum.
 # Per-process counters are summed.
 groups:
@@ -37,16 +40,41 @@ groups:
             --channel {{ $labels.channel }}`.
           runbook: docs/runbook.md#alerts
 
-      - alert: OrdersIssuesOpen
-        expr: max by (tenant) (orders_issues - orders_issues_refunds - orders_issues_differences or orders_issues) > 0
+      - alert: OrdersDeadLetters
+        expr: max by (tenant) (orders_issues_dead_letters) > 0
         for: 5m
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.tenant }}: {{ $value }} orders, payments or mails need attention"
+          summary: "{{ $labels.tenant }}: {{ $value }} messages were rejected, or are no longer retried"
           description: >-
-            They are not retried automatically. `GET /v1/issues` lists each with its cause. Fix the
-            cause, such as an unknown SKU, then retry or resolve each.
+            The later messages of their orders wait too. `order-service status --tenant
+            {{ $labels.tenant }}` quotes the cause. Fix it, then retry or resolve each at the desk.
+          runbook: docs/runbook.md#alerts
+
+      - alert: OrdersEventsFail
+        expr: max by (tenant) (orders_issues_failing_events) > 0
+        for: 15m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.tenant }}: the service keeps failing on {{ $value }} events of a shop"
+          description: >-
+            Their orders do not reach the ERP. The events are stored, and retried automatically.
+            For `shop_key_revoked` in `order-service status`, repeat `shop connect`. For
+            `internal_error`, read the log.
+          runbook: docs/runbook.md#alerts
+
+      - alert: OrdersIssuesOpen
+        expr: max by (tenant) (orders_issues - orders_issues_refunds - orders_issues_differences or orders_issues) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.tenant }}: {{ $value }} issues wait for a clerk"
+          description: >-
+            Nobody has resolved them for an hour. The desk shows each with what to do.
+            `order-service notify add` tells the shop's staff of new issues.
           runbook: docs/runbook.md#alerts
 
       - alert: OrdersRefundsWait
@@ -80,9 +108,9 @@ groups:
         annotations:
           summary: "{{ $labels.tenant }}: a message to {{ $labels.destination }} has been queued for {{ $value | humanizeDuration }}"
           description: >-
-            Check `GET /v1/connections`: `circuit_open` means that the destination keeps failing, and `missing`
-            needs `erp set`. If all are `healthy`, check that a relay is running (ORDERS_RELAY, or
-            `order-service relay`), and read its log.
+            `order-service status --tenant {{ $labels.tenant }}` says why: the connection is
+            missing, paused or failing, or no relay is running. Silence this alert for a planned
+            pause.
           runbook: docs/runbook.md#alerts
 
       - alert: OrdersErpNotPolled

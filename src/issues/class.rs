@@ -44,14 +44,14 @@ enum Closing {
     BooksRefund,
 }
 
-/// How the metrics report an issue.
+/// Under which alert the metrics report an issue. All three are warnings, because they ask a clerk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Urgency {
     /// Goods may fail to ship, or ship wrongly, until an operator acts.
     Alert,
-    /// A refund is not in the ERP's books. The customer has the money, so a warning is enough.
+    /// A refund is not in the ERP's books. The customer already has the money.
     RefundWarning,
-    /// A quantity or an amount differs, but not whether the order ships, so a warning is enough.
+    /// A quantity or an amount differs, but not whether the order ships.
     FigureWarning,
 }
 
@@ -278,14 +278,14 @@ impl IssueCode {
     }
 
     /// Whether the issue is about getting a shop's refund into the ERP's books. Such an issue
-    /// raises a warning instead of an alert.
+    /// has an alert of its own.
     #[must_use]
     pub fn is_about_refund(self) -> bool {
         classify(self).urgency == Urgency::RefundWarning
     }
 
     /// Whether the issue is a difference in a quantity or an amount, and not in the order's status.
-    /// Such an issue raises a warning instead of an alert.
+    /// Such an issue has an alert of its own.
     #[must_use]
     pub fn is_difference_in_figures(self) -> bool {
         classify(self).urgency == Urgency::FigureWarning

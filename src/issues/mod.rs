@@ -137,6 +137,8 @@ pub fn split(issues: Vec<OpenIssue>) -> (Vec<DeadLetter>, Vec<StoredIssue>) {
 pub struct Tally {
     /// The number of issues.
     pub count: i64,
+    /// How many of them are dead letters or rejected orders.
+    pub dead_letters: i64,
     /// Since when the oldest issue has waited.
     pub oldest: Option<Timestamp>,
 }
@@ -144,6 +146,8 @@ pub struct Tally {
 /// Counts the issues of a tenant's list, and finds the oldest. The count stops at `most`.
 pub fn tally(db: &mut Db, tenant_id: &TenantId, most: i64) -> Result<Tally, DbError> {
     let mut waiting_since = dead_letters::oldest(db, tenant_id, most)?;
+    let dead_letters = i64::try_from(waiting_since.len()).unwrap_or(most).min(most);
+
     waiting_since.extend(entries::oldest(db, tenant_id, most)?);
 
     // Each source has stopped at `most`, but together they can have more.
@@ -151,12 +155,12 @@ pub fn tally(db: &mut Db, tenant_id: &TenantId, most: i64) -> Result<Tally, DbEr
 
     Ok(Tally {
         count,
+        dead_letters,
         oldest: waiting_since.into_iter().min(),
     })
 }
 
-/// How many issues of a tenant's list are about refunds. The customer already has the money, so
-/// these issues are less urgent.
+/// How many issues of a tenant's list are about refunds.
 pub fn count_refunds(db: &mut Db, tenant_id: &TenantId) -> Result<i64, DbError> {
     let dead_letters = dead_letters::count_refunds(db, tenant_id)?;
     let stored = entries::count(db, tenant_id, IssueCode::is_about_refund)?;

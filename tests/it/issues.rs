@@ -89,11 +89,11 @@ on_both_databases! {
         assert_eq!(found, made);
         let oldest = made.pop().expect("there are five");
         let mut db = connect(world.database());
-        let Tally { count, oldest: since } = issues::tally(&mut db, &"acme".into(), 100).expect("it works");
+        let Tally { count, oldest: since, .. } = issues::tally(&mut db, &"acme".into(), 100).expect("it works");
         let last = dead_letters::list(&mut db, &"acme".into(), None, 10).expect("it works").pop().expect("there are five");
         assert_eq!((count, since, last.order_id), (5, Some(last.since), oldest.into()));
         assert_eq!(issues::tally(&mut db, &"other".into(), 100).expect("it works"), Tally::default());
-        assert_eq!(issues::tally(&mut db, &"acme".into(), 1).expect("it works"), Tally { count: 1, oldest: since }, "it has an end");
+        assert_eq!(issues::tally(&mut db, &"acme".into(), 1).expect("it works"), Tally { count: 1, dead_letters: 1, oldest: since }, "it has an end");
 
         assert_eq!(world.shop().get("/v1/issues").await.expect(403).error(), "Forbidden");
         let other = world.caller("other", "desk", &["operations:read"]);

@@ -1,5 +1,6 @@
-# Unit tests of deploy/monitoring/alerts.yaml: a healthy service, only warnings, lost processes, and
-# everything failing from time 0. Run by tests/tools/check-alerts.sh.
+# Unit tests of deploy/monitoring/alerts.yaml: a healthy service, only warnings, undelivered
+# messages, lost processes, and everything failing from time 0.
+# Run by tests/tools/check-alerts.sh.
 rule_files: [../../deploy/monitoring/alerts.yaml]
 evaluation_interval: 1m
 
@@ -31,21 +32,46 @@ tests:
       - { expr: ALERTS, eval_time: 20m, exp_samples: [] }
       - { expr: ALERTS, eval_time: 25h, exp_samples: [] }
 
-  - name: refunds and differences are only warnings
+  - name: a clerk's questions, refunds and differences wake nobody up
     interval: 1m
     input_series:
       - { series: 'orders_process_roles{instance="a",role="api"}', values: "1x1500" }
       - { series: 'orders_process_roles{instance="a",role="relay"}', values: "1x1500" }
       - { series: 'orders_figures_read_timestamp_seconds{instance="a"}', values: "0+60x1500" }
-      - { series: 'orders_issues{instance="a",tenant="acme"}', values: "3x1500" }
+      - { series: 'orders_issues{instance="a",tenant="acme"}', values: "4x1500" }
+      - { series: 'orders_issues_dead_letters{instance="a",tenant="acme"}', values: "0x1500" }
+      - { series: 'orders_issues_failing_events{instance="a",tenant="acme"}', values: "0x1500" }
       - { series: 'orders_issues_differences{instance="a",tenant="acme"}', values: "1x1500" }
       - { series: 'orders_issues_refunds{instance="a",tenant="acme"}', values: "2x1500" }
     promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 2h
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 10m, exp_samples: [] }
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 24h
         exp_samples:
-          - { labels: '{alertname="OrdersBooksDiffer"}', value: 1 }
-          - { labels: '{alertname="OrdersRefundsWait"}', value: 1 }
+          - { labels: '{alertname="OrdersBooksDiffer",severity="warning"}', value: 1 }
+          - { labels: '{alertname="OrdersIssuesOpen",severity="warning"}', value: 1 }
+          - { labels: '{alertname="OrdersRefundsWait",severity="warning"}', value: 1 }
+
+  - name: a dead letter, a failing event and a stopped queue each wake somebody up
+    interval: 1m
+    input_series:
+      - { series: 'orders_process_roles{instance="a",role="api"}', values: "1x60" }
+      - { series: 'orders_process_roles{instance="a",role="relay"}', values: "1x60" }
+      - { series: 'orders_figures_read_timestamp_seconds{instance="a"}', values: "0+60x60" }
+      - { series: 'orders_issues_dead_letters{instance="a",tenant="acme"}', values: "1x60" }
+      - { series: 'orders_issues_failing_events{instance="a",tenant="beta"}', values: "1x60" }
+      - { series: 'orders_messages_oldest_timestamp_seconds{instance="a",tenant="gamma",destination="erp"}', values: "0x60" }
+    promql_expr_test:
+      - expr: count by (alertname, tenant) (ALERTS{alertstate="firing",severity="critical"})
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="OrdersDeadLetters",tenant="acme"}', value: 1 }
+      - expr: count by (alertname, tenant) (ALERTS{alertstate="firing",severity="critical"})
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="OrdersDeadLetters",tenant="acme"}', value: 1 }
+          - { labels: '{alertname="OrdersEventsFail",tenant="beta"}', value: 1 }
+          - { labels: '{alertname="OrdersWaitTooLong",tenant="gamma"}', value: 1 }
 
   - name: one relay crashes, and later the other is no longer a target
     interval: 1m
@@ -98,7 +124,6 @@ tests:
         exp_samples:
           - { labels: '{alertname="OrdersCircuitOpen"}', value: 2 }
           - { labels: '{alertname="OrdersErrors"}', value: 1 }
-          - { labels: '{alertname="OrdersIssuesOpen"}', value: 1 }
           - { labels: '{alertname="OrdersPoolExhausted"}', value: 1 }
           - { labels: '{alertname="OrdersRetriedTooLate"}', value: 1 }
       - expr: count by (alertname) (ALERTS{alertstate="firing"})

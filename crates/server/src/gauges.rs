@@ -77,6 +77,17 @@ pub fn read(db: &mut Db) -> Result<Vec<Sample>, DbError> {
         let labels = [names.of(tenant_id)];
         samples.push(sample(&gauge::ISSUES, labels.clone(), tally.count));
         samples.push(sample(
+            &gauge::ISSUES_DEAD_LETTERS,
+            labels.clone(),
+            tally.dead_letters,
+        ));
+        let failing_events = issues::entries::count(db, tenant_id, IssueCode::is_retried)?;
+        samples.push(sample(
+            &gauge::ISSUES_FAILING_EVENTS,
+            labels.clone(),
+            failing_events,
+        ));
+        samples.push(sample(
             &gauge::ISSUES_REFUNDS,
             labels.clone(),
             issues::count_refunds(db, tenant_id)?,

@@ -58,7 +58,15 @@ gauges! {
     ISSUES_OLDEST = "orders_issues_oldest_timestamp_seconds",
         "Since when the oldest issue has needed attention.",
         ["tenant"], i64::min;
-    /// Issues about refunds, which are less urgent.
+    /// Issues about a message that is not delivered, which wake somebody up.
+    ISSUES_DEAD_LETTERS = "orders_issues_dead_letters",
+        "Issues that are dead letters or rejected orders. The service does not retry them.",
+        ["tenant"], i64::saturating_add;
+    /// Issues about a shop's event that is not applied, which wake somebody up.
+    ISSUES_FAILING_EVENTS = "orders_issues_failing_events",
+        "Issues about a shop's webhook event on which the service keeps failing.",
+        ["tenant"], i64::saturating_add;
+    /// Issues about refunds, which have an alert of their own.
     ISSUES_REFUNDS = "orders_issues_refunds",
         "Issues that concern refunds.",
         ["tenant"], i64::saturating_add;

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::out_of_order::{at, delete, ship};
 use super::poll::{Api, KEY, connect, order, poll};
-use super::{close_all, codes, expire, has, has_only, orders};
+use super::{close_all, codes, expire, figure, has, has_only, orders};
 use support::erp::FakeErp;
 use support::http::send;
 use support::orders::smallest;
@@ -349,6 +349,7 @@ on_either_database! {
         shop.send_order(&refunded).await;
         work(&world, &inbox(&world, &[])).await;
         assert!(has_only(&world, "shop_key_revoked"));
+        assert_eq!(figure(&world, "orders_issues_failing_events"), Some(1));
         Woo::set_by_cli(&world, &[], &[]);
         work(&world, &inbox(&world, &[])).await;
         assert_eq!((orders(&world)[0][1].as_str(), world.count("refunds"), codes(&world)), (Some("cancelled"), 1, Vec::new()));

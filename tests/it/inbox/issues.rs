@@ -246,6 +246,7 @@ on_either_database! {
         work(&world, &inbox(&world, &[])).await;
         assert!(has(&world, "cancel_rejected"), "{:?}", codes(&world));
         assert_eq!(["orders_issues", "orders_issues_refunds"].map(|name| figure(&world, name)), [Some(1), Some(0)]);
+        assert_eq!(["orders_issues_dead_letters", "orders_issues_failing_events"].map(|name| figure(&world, name)), [Some(0); 2], "nobody is woken up");
     }
 
     async fn money_that_the_erp_rejects_is_listed_once(world: World) {
@@ -260,6 +261,7 @@ on_either_database! {
         work(&world, &inbox(&world, &[])).await;
         assert_eq!(codes(&world), Vec::<String>::new());
         assert_eq!(["orders_issues", "orders_issues_refunds"].map(|name| figure(&world, name)), [Some(2), Some(1)]);
+        assert_eq!(figure(&world, "orders_issues_dead_letters"), Some(2));
     }
 
     /// The shop lets staff edit an order, and customers pay a second time, while it is 'pending'.

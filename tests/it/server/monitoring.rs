@@ -85,6 +85,7 @@ on_either_database! {
         assert_eq!(relay.step().await, 1);
         let counted = page(&world);
         assert_eq!(value(&counted, r#"orders_issues{tenant="acme"}"#), Some(1));
+        assert_eq!(value(&counted, r#"orders_issues_dead_letters{tenant="acme"}"#), Some(1));
         let since = value(&counted, r#"orders_issues_oldest_timestamp_seconds{tenant="acme"}"#).expect("it waits");
         assert!((retention::now(world.database()) - 60..).contains(&since), "{counted}");
         world.database().execute(&format!("UPDATE orders SET given_up_at = created_at WHERE order_id = '{order_id}'"));
