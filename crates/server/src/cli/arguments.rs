@@ -62,7 +62,8 @@ enum Command {
     },
     /// Prepare a PostgreSQL database that you have restored. Run it before you start the service.
     ///
-    /// Pending messages may have been delivered since the backup, so none is resent blindly.
+    /// Pending messages may have been delivered since the backup, so each counts as sent without a
+    /// response. The command prints the next steps.
     Restored,
     /// Print the OpenAPI spec.
     Openapi,

@@ -60,17 +60,13 @@ fn mark_possibly_delivered(url: &DatabaseUrl) -> Result<(usize, db::Timestamp), 
 fn print_next_steps(pending: usize) -> Result<(), CliError> {
     writeln!(
         stdout(),
-        "{pending} pending messages may have been delivered since the backup. Each is looked up before it is resent, \
-         or needs attention.\n\
-         Next steps:\n\
-         - Run 'order-service key list': keys revoked since the backup are valid again.\n\
-         - Run 'order-service person list': people removed since the backup have access again.\n\
-         - If an ERP or mail server has moved since the backup, run 'erp set' or 'mail set' before you start the service.\n\
-         - Stop the warehouse, and note which sales the ERP has held, cancelled, edited or credited since the backup.\n\
-         - Have the shops resend all their commands since the backup, in order.\n\
-         - Run 'order-service erp reconcile' to compare the orders of this database with the ERP.\n\
-         - Let the warehouse resume once the orders here have every change that you have noted.\n\
-         - Look in the ERP for sales since the backup that no shop has resent. Only for Tryton does 'erp reconcile' list them."
+        "{pending} pending messages may have been delivered since the backup, and count as sent without a response.\n\
+         Next steps, which \"Backup and restore\" in docs/runbook.md explains for each kind of ERP:\n\
+         - Keep the warehouse stopped. Note which sales the ERP has held, cancelled, edited or credited since the backup.\n\
+         - Repeat every 'key revoke', 'person remove' and change of a connection since the backup. Then start the service.\n\
+         - Have the shops send again what they have sent since the backup. Then repeat every 'erase'.\n\
+         - Run 'erp reconcile'.\n\
+         - Let the warehouse resume when 'status' shows no backlog, and the noted sales agree with their orders."
     )?;
     Ok(())
 }
