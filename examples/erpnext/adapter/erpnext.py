@@ -19,6 +19,17 @@ DRAFT, SUBMITTED, CANCELLED = 0, 1, 2
 RACES = {"DuplicateEntryError", "TimestampMismatchError", "UniqueValidationError", "UpdateAfterSubmitError"}
 
 
+class NoRedirects(urllib.request.HTTPRedirectHandler):
+    """By default, urllib hands the `Authorization` header to a redirect's target, and turns a POST into a GET."""
+
+    def redirect_request(self, *arguments):
+        return None
+
+
+# A redirect raises `HTTPError`, like any other status that is no success.
+open_url = urllib.request.build_opener(NoRedirects).open
+
+
 def digest(*parts):
     """A value for a custom field. ERPNext's indexes ignore case and hold 140 characters, so it is a hash."""
     return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:32]
@@ -41,7 +52,7 @@ def over_http(url, token):
 
         request = urllib.request.Request(address, body, headers, method=method)
         try:
-            with urllib.request.urlopen(request, timeout=60) as response:
+            with open_url(request, timeout=60) as response:
                 return response.status, response.read().decode()
         except urllib.error.HTTPError as error:
             return error.code, error.read().decode(errors="replace")
@@ -107,6 +118,9 @@ class ErpNext:
             status, text = self.send(method, path, parameters)
         except (OSError, http.client.HTTPException) as error:
             raise Unfinished(f"ERPNext did not respond: {error}") from error
+
+        if 300 <= status < 400:
+            raise Unfinished(f"ERPNext responded {status}. Redirects are not followed, so correct `erpnext_url`.")
 
         try:
             body = json.loads(text, parse_float=Decimal)

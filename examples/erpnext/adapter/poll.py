@@ -8,7 +8,7 @@ import logging
 import time
 import urllib.request
 
-from .erpnext import CANCELLED
+from .erpnext import CANCELLED, open_url
 
 INTERVAL_SECONDS = 15
 # A document gets its `modified` before its transaction commits, so each poll reaches back into the previous one.
@@ -69,7 +69,7 @@ def request_checks(service_url, service_key, references):
     for batch in batches(references, 100):
         body = json.dumps({"references": batch}).encode()
         request = urllib.request.Request(service_url.rstrip("/") + "/v1/checks", body, headers)
-        urllib.request.urlopen(request, timeout=30).close()
+        open_url(request, timeout=30).close()
 
 
 def values(rows, field):

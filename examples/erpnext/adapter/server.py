@@ -38,8 +38,7 @@ def respond(receiver, method, path, body):
             answer = receiver.look_up(urllib.parse.unquote(path.removeprefix(PATH + "/")))
             return (200, answer) if answer else (404, {"code": "sale_not_found"})
 
-        # With a `message`, the service would take a wrong URL for a rejection.
-        return 404, {}
+        return 404, {"message": f"The adapter's URL ends in {PATH}."}
     except Rejected as error:
         return 422, {"message": str(error)}
     except Unavailable as error:

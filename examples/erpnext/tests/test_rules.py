@@ -3,13 +3,16 @@
 import base64
 import hmac
 import json
+import threading
 import unittest
 from decimal import Decimal
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
-from adapter import server, site
+from adapter import poll, server, site
 from adapter.credit_notes import split_by_rate
-from adapter.erpnext import ErpNext
+from adapter.erpnext import ErpNext, over_http
+from adapter.errors import Unfinished
 from adapter.memory import Memory
 from adapter.receiver import Receiver
 
@@ -36,6 +39,34 @@ class Rules(unittest.TestCase):
             erp = ErpNext(lambda *request, response=response: response)
             receiver = Receiver(erp, checked_site(), Memory(":memory:"))
             self.assertEqual(server.respond(receiver, "POST", "/orders", '{"reference": "web/1"}')[0], 503)
+
+    def test_no_redirect_is_followed(self):
+        paths = []
+
+        class Moved(BaseHTTPRequestHandler):
+            def do_GET(self):
+                self.rfile.read(int(self.headers.get("Content-Length", 0)))
+                paths.append(self.path)
+                self.send_response_only(200 if self.path == "/moved" else 301)
+                self.send_header("Location", "/moved")
+                self.end_headers()
+                self.wfile.write(b'{"data": {}}')
+
+            def do_POST(self):
+                self.do_GET()
+
+        with HTTPServer(("127.0.0.1", 0), Moved) as listener:
+            threading.Thread(target=listener.serve_forever, daemon=True).start()
+            url = f"http://127.0.0.1:{listener.server_port}"
+            try:
+                with self.assertRaisesRegex(Unfinished, "Redirects are not followed"):
+                    ErpNext(over_http(url, "key:secret")).insert("Payment Entry", {})
+                with self.assertRaisesRegex(OSError, "301"):
+                    poll.request_checks(url, "key", ["web/1"])
+            finally:
+                listener.shutdown()
+
+        self.assertEqual(paths, ["/api/resource/Payment%20Entry", "/v1/checks"])
 
     def test_a_credit_is_divided_by_its_taxes(self):
         for credit, taxes, expected in [
