@@ -39,6 +39,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(7);
 /// The default limit of a response body, in bytes.
 const MAX_RESPONSE: usize = 64 * 1024;
 
+/// The byte order mark in UTF-8.
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+
 /// An HTTP request. It has no `Debug`, because its headers hold secrets.
 #[must_use]
 pub struct Request {
@@ -341,6 +344,15 @@ async fn read_response(
         }
     }
     body.truncate(limit);
+
+    // Some ERPs put a byte order mark before their JSON, which a reader may ignore (RFC 8259,
+    // section 8.1). PHP writes one for each included file that has it.
+    let marks = body
+        .chunks(BYTE_ORDER_MARK.len())
+        .take_while(|chunk| *chunk == BYTE_ORDER_MARK)
+        .count();
+    body.drain(..marks * BYTE_ORDER_MARK.len());
+
     let body = String::from_utf8(body)
         .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
     Ok(Response {
