@@ -88,6 +88,7 @@ CREATE TABLE connections (
     last_error         TEXT,
     last_error_at      TIMESTAMP,
     allow_private      BOOLEAN NOT NULL DEFAULT false,
+    has_confirmed      BOOLEAN NOT NULL DEFAULT false,
     PRIMARY KEY (tenant_id, destination),
     FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
 );
@@ -303,12 +304,15 @@ CREATE TABLE outbox (
     trace_id            TEXT NOT NULL DEFAULT '',
     destination_changed INTEGER NOT NULL DEFAULT 0,
     traceparent         TEXT NOT NULL DEFAULT '',
+    acknowledged_at     TIMESTAMP,
     PRIMARY KEY (tenant_id, message_id),
     UNIQUE (tenant_id, operation_id, kind)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
 CREATE INDEX outbox_by_due ON outbox (tenant_id, destination, state, next_attempt_at)
     WHERE state = ANY (ARRAY['waiting', 'leased']);
 CREATE INDEX outbox_by_order ON outbox (tenant_id, order_id, "position");
+CREATE INDEX outbox_unconfirmed ON outbox (tenant_id, next_attempt_at)
+    WHERE state = 'dead_letter' AND acknowledged_at IS NOT NULL;
 
 CREATE TABLE payments (
     tenant_id    TEXT COLLATE "C" NOT NULL,

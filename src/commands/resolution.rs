@@ -253,7 +253,7 @@ fn undelivered(
 }
 
 /// Sets the state of a dead letter. A retry gets a new budget, and permission to be sent without a
-/// lookup or to a new address.
+/// lookup, to a new address, or although it was acknowledged.
 fn move_message(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -269,6 +269,7 @@ fn move_message(
             outbox::failing_since.eq(None::<db::Timestamp>),
             outbox::resend_requested.eq(i32::from(state == State::Waiting)),
             outbox::destination_changed.eq(0),
+            outbox::acknowledged_at.eq(None::<db::Timestamp>),
         ))
         .execute(conn))?;
     Ok(())

@@ -62,6 +62,9 @@ pub struct Connection {
     /// When a probe last timed out. The destination may have been frozen until then, holding
     /// earlier requests.
     pub stalled_at: Option<db::Timestamp>,
+    /// Whether the destination has shown that it gives numbers or serves lookups, so that a 2xx
+    /// without either is suspect. A change of the address or the options resets it.
+    pub has_confirmed: bool,
     /// When the database was last restored. The ERP may have orders that the backup lacks.
     pub restored_at: Option<db::Timestamp>,
     /// Up to when the ERP's shipments and cancellations have been fetched.
@@ -222,6 +225,7 @@ impl Connection {
             last_error: None,
             last_error_at: None,
             stalled_at: None,
+            has_confirmed: false,
             restored_at: None,
             polled_until: None,
             poll_error: None,
@@ -256,6 +260,9 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
         Some(before) if has_moved => without_ids(&before.read_mappings()?).to_json(),
         _ => same_kind.unwrap_or(wanted).mappings.clone(),
     };
+    let has_confirmed = same_kind.is_some_and(|before| {
+        before.has_confirmed && !has_moved && before.options == wanted.options
+    });
     on_db!(&mut *db, conn => diesel::insert_into(connections::table).values((
         connections::tenant_id.eq(&wanted.tenant_id),
         connections::destination.eq(wanted.destination),
@@ -268,6 +275,7 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
         connections::paused_at.eq(same_kind.and_then(|before| before.paused_at)),
         connections::circuit_open_since.eq(before.as_ref().and_then(|before| before.circuit_open_since)),
         connections::stalled_at.eq(before.as_ref().and_then(|before| before.stalled_at)),
+        connections::has_confirmed.eq(has_confirmed),
         connections::restored_at.eq(before.as_ref().and_then(|before| before.restored_at)),
         connections::polled_until.eq(same_kind.and_then(|before| before.polled_until)),
         connections::created_at.eq(now),
@@ -349,6 +357,16 @@ pub fn save_breaker(
             connections::updated_at.eq(now),
         ))
         .execute(conn))?;
+    Ok(())
+}
+
+/// Stores that the destination of a locked connection [has confirmed](Connection::has_confirmed) a
+/// message.
+pub fn save_confirmed(db: &mut Db, connection: &Connection) -> Result<(), DbError> {
+    let its_row = (&connection.tenant_id, connection.destination.connection());
+    let update =
+        diesel::update(connections::table.find(its_row)).set(connections::has_confirmed.eq(true));
+    on_db!(db, conn => update.execute(conn))?;
     Ok(())
 }
 

@@ -195,6 +195,7 @@ diesel::table! {
         trace_id -> Text,
         destination_changed -> Integer,
         traceparent -> Text,
+        acknowledged_at -> Nullable<Timestamp>,
     }
 }
 
@@ -238,6 +239,7 @@ diesel::table! {
         last_error -> Nullable<Text>,
         last_error_at -> Nullable<Timestamp>,
         allow_private -> Bool,
+        has_confirmed -> Bool,
     }
 }
 

@@ -41,7 +41,8 @@ model::token_enum! {
         OutcomeUnknown = "outcome_unknown",
         /// The message may have arrived at the address that the connection had before.
         DestinationChanged = "destination_changed",
-        /// The retry budget is used up. The message certainly did not arrive.
+        /// The retry budget is used up, or the message is turned away while others arrive. It
+        /// certainly did not arrive.
         RetriesExhausted = "retries_exhausted",
     }
 }
@@ -69,6 +70,9 @@ pub struct DeadLetter {
     /// Whether the message may have arrived at a previously connected ERP, which only an operator
     /// can check.
     pub destination_changed: bool,
+    /// Whether the receiver has acknowledged the message, so that it may still store it although no
+    /// lookup finds it.
+    pub is_acknowledged: bool,
     /// What the last attempt found no product or tax for.
     pub unmapped: Option<Source>,
 }
@@ -239,6 +243,7 @@ struct MessageWithAttempt {
     unknown_since: Option<Timestamp>,
     /// 0 or 1.
     destination_changed: i32,
+    acknowledged_at: Option<Timestamp>,
     outcome: Option<Outcome>,
     detail: Option<String>,
     unmapped: Option<String>,
@@ -388,6 +393,7 @@ fn messages_by_operation(
                 outbox::kind,
                 outbox::unknown_since,
                 outbox::destination_changed,
+                outbox::acknowledged_at,
                 attempts::outcome.nullable(),
                 attempts::detail.nullable(),
                 attempts::unmapped.nullable(),
@@ -406,6 +412,7 @@ impl MessageWithAttempt {
             kind: Kind::Erp(MessageType::OrderCreated),
             unknown_since: None,
             destination_changed: 0,
+            acknowledged_at: None,
             outcome: Some(Outcome::Rejected),
             detail: Some(detail.to_owned()),
             unmapped: None,
@@ -437,6 +444,7 @@ impl ListedOperation {
             detail,
             unknown_since: message.unknown_since,
             destination_changed: message.destination_changed != 0,
+            is_acknowledged: message.acknowledged_at.is_some(),
             unmapped: message.unmapped.as_deref().and_then(Source::from_text),
         }
     }

@@ -192,6 +192,12 @@ pub struct Leased {
     pub unknown_since: Option<Timestamp>,
     /// When a lookup first found nothing after `unknown_since`.
     pub not_found_since: Option<Timestamp>,
+    /// When the receiver acknowledged it without proof. It is then only looked up, and never sent.
+    pub acknowledged_at: Option<Timestamp>,
+    /// Whether the destination has shown that it gives numbers or serves lookups.
+    pub destination_has_confirmed: bool,
+    /// Whether it has failed several times, while newer messages have been delivered.
+    pub fails_alone: bool,
     /// When a probe of this connection last timed out.
     pub stalled_at: Option<Timestamp>,
     /// When the database was last restored from a backup.
@@ -246,6 +252,9 @@ impl Leased {
             failing_since: None,
             unknown_since: None,
             not_found_since: None,
+            acknowledged_at: None,
+            destination_has_confirmed: false,
+            fails_alone: false,
             ledger: None,
             stalled_at: None,
             restored_at: None,

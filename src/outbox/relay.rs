@@ -15,6 +15,7 @@
 //! 3. **Verify.** If an earlier attempt may have arrived, `deliver` looks the message up first,
 //!    resends it where the destination deduplicates, or leaves the question to an operator.
 //! 4. **Send**, once. Each destination implements `Transport` in one file under `destination`.
+//!    A message that is acknowledged without proof is looked up, and never resent (`unconfirmed`).
 //! 5. **Plan.** `retry::plan` turns the result into the message's next state: waiting for
 //!    another attempt, final, or a dead letter. It runs within the transaction of the next step.
 //! 6. **Record.** One transaction ([`record`]) stores the plan, updates the order and the operation
@@ -53,6 +54,7 @@ mod policy;
 pub mod record;
 mod report;
 mod retry;
+mod unconfirmed;
 
 pub use connect::connect;
 pub use destination::ping;
@@ -157,8 +159,13 @@ impl Relay {
         let clamp = async || self.clamp_due_times().await;
         let clock_checks = background::every("relay clock check", CLAMP_INTERVAL, clamp);
 
+        let look = async || self.look_for_unconfirmed().await;
+        let interval = unconfirmed::interval(&self.policy);
+        let lookups = background::every("lookup of unconfirmed messages", interval, look);
+
         tokio::select! {
             () = deliveries => {}
+            () = Box::pin(lookups) => {}
             () = clock_checks => {}
         }
 
@@ -445,6 +452,30 @@ impl Relay {
                 messages;
                 "reset due times that were too far ahead; the database clock may have been wrong"
             );
+        }
+        Ok(())
+    }
+
+    /// Looks up the acknowledged dead letters that are due, and revives those that have appeared.
+    pub async fn look_for_unconfirmed(&self) -> Result<(), DbError> {
+        let policy = self.policy;
+        let claim = move |db: &mut Db| unconfirmed::claim_due(db, &policy);
+
+        let mut lookups = Vec::new();
+        for (connection, message) in self.pool.run(claim).await? {
+            // The connection's other messages show that it is misconfigured.
+            let Ok(transport) = self.destinations.open(&connection) else {
+                continue;
+            };
+            lookups.push(async move {
+                let is_found = transport.is_found(&message, &policy).await;
+                is_found.then_some(message)
+            });
+        }
+
+        for message in join_all(lookups).await.into_iter().flatten() {
+            let revive = move |db: &mut Db| unconfirmed::revive(db, &message, policy.retention);
+            self.pool.run(revive).await?;
         }
         Ok(())
     }

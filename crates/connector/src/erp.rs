@@ -12,6 +12,7 @@ use model::order::Order;
 use model::time::Timestamp;
 use url::Url;
 
+use crate::outcome::Confirmation;
 use crate::price_sync::ErpPrices;
 use crate::stock::{Figures, Progress};
 use crate::{Access, Failure, Receipt, Settings};
@@ -211,6 +212,12 @@ pub trait Gateway: Send + Sync {
 
     /// Sends the message once. A cancellation that comes too late is rejected.
     async fn send(&self, delivery: &Outgoing) -> Result<Receipt, Failure>;
+
+    /// Looks up an order for which [`Gateway::send`] has returned [`Failure::Unconfirmed`].
+    async fn confirm(&self, delivery: &Outgoing) -> Result<Confirmation, Failure> {
+        let found = self.find(delivery).await?;
+        Ok(found.map_or(Confirmation::NotFound, Confirmation::Found))
+    }
 
     /// Moves the order to its target state in the ERP, unless the ERP does so itself. Returns the
     /// ERP's order number if this step assigns one.

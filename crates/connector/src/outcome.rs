@@ -48,7 +48,7 @@ impl Receipt {
 
     /// The ERP accepted it in this attempt.
     #[must_use]
-    pub fn created(erp_reference: Option<String>) -> Receipt {
+    pub const fn created(erp_reference: Option<String>) -> Receipt {
         Receipt {
             erp_reference,
             before: false,
@@ -78,6 +78,28 @@ impl Receipt {
     }
 }
 
+/// What a lookup says about a message that its receiver has acknowledged without a number.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Confirmation {
+    /// The receiver has the message.
+    Found(Receipt),
+    /// The receiver itself says that it does not have the message.
+    Denied,
+    /// The response was a 404, which a receiver without lookups gives too.
+    NotFound,
+}
+
+impl Confirmation {
+    /// The receipt, if the receiver has the message.
+    #[must_use]
+    pub fn into_receipt(self) -> Option<Receipt> {
+        match self {
+            Confirmation::Found(receipt) => Some(receipt),
+            Confirmation::Denied | Confirmation::NotFound => None,
+        }
+    }
+}
+
 /// The five kinds of failure. The relay's retry policy is a table over them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureKind {
@@ -95,8 +117,8 @@ pub enum FailureKind {
 
 /// Why a request failed. The text is for operators, and must not contain secrets.
 ///
-/// Variants of one [`FailureKind`] differ in how soon the relay tries again, never in whether that
-/// is safe. Report [`Failure::Unknown`] whenever the request may have had an effect.
+/// The [`FailureKind`] says whether the message may have had its effect, and the variant when the
+/// relay tries again. Report [`Failure::Unknown`] whenever the request may have had an effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
     /// The destination rejected the message, and would do so again.
@@ -141,6 +163,15 @@ pub enum Failure {
         /// Its `Retry-After`, if any.
         retry_after: Option<Duration>,
     },
+    /// The request had no effect, and nothing shows whether the cause is this message or the route
+    /// to the destination. Whether other messages get through will tell.
+    #[error("{detail}")]
+    TurnedAway {
+        /// The response, for operators.
+        detail: String,
+        /// Its `Retry-After`, if any.
+        retry_after: Option<Duration>,
+    },
     /// A lookup's response came from a cache, and may predate the message. It proves nothing.
     #[error(
         "the lookup's response is too old by its Age header; if this repeats, disable caching of lookups"
@@ -154,6 +185,10 @@ pub enum Failure {
     /// The connection is of the kind `none`: the tenant has no ERP, or the shop is not notified.
     #[error("the connection is of the kind 'none', so nothing is sent")]
     NoDestination,
+    /// The receiver has acknowledged the message, and nothing shows that it has stored it. It may
+    /// still do so at any time, so only an operator can have the message sent again.
+    #[error("{0}")]
+    Unconfirmed(String),
     /// The request may have had its effect.
     #[error("{0}")]
     Unknown(String),
@@ -173,9 +208,12 @@ impl Failure {
             Failure::NotDelivered(_)
             | Failure::Crashed(_)
             | Failure::Unavailable { .. }
+            | Failure::TurnedAway { .. }
             | Failure::StaleLookup
             | Failure::NoDestination => FailureKind::NotSent,
-            Failure::Unknown(_) | Failure::NotListed => FailureKind::Unknown,
+            Failure::Unknown(_) | Failure::Unconfirmed(_) | Failure::NotListed => {
+                FailureKind::Unknown
+            }
         }
     }
 

@@ -32,14 +32,20 @@ const DELIVERY: &str = "Signed according to [Standard Webhooks](https://www.stan
     the service looks the event up, resends it, or waits for an operator.";
 
 const LOOKUP: &str = "`GET <url>/<reference>`, with the reference escaped as one path segment, as in `web%2F1001`. \
-    The request is signed over an empty body. The service asks after a lost response, and, if the connection has \
-    `--reports-sales`, whenever it checks the order. Respond with `Cache-Control: no-store`.";
+    The request is signed over an empty body. The service asks after a lost response, after a 2xx without \
+    `erpReference`, and, if the connection has `--reports-sales`, whenever it checks the order. Respond with \
+    `Cache-Control: no-store`.";
 
 /// What the receiver's status code means to the service.
-const RESPONSES: [(&str, &str); 6] = [
+const RESPONSES: [(&str, &str); 7] = [
     (
         "2XX",
-        "Accepted. An ERP may return `{\"erpReference\": \"…\"}`. An HTML body counts as an unknown outcome.",
+        "Accepted. An ERP should return `{\"erpReference\": \"…\"}`, or the order may be looked up. An HTML body \
+         counts as an unknown outcome.",
+    ),
+    (
+        "3XX",
+        "Unknown outcome: the event may have been processed. Redirects are not followed.",
     ),
     (
         "401",
@@ -47,11 +53,13 @@ const RESPONSES: [(&str, &str); 6] = [
     ),
     (
         "409",
-        "Already processed. Use 422 for a change that comes too late, and 503 for a lock or a request in progress.",
+        "Already processed, if the body has `erpReference` or the connection has `--unknown-outcome resend`. Use 422 \
+         for a change that comes too late, and 503 for a lock or a request in progress.",
     ),
     (
         "4XX",
-        "Rejected permanently, with the reason in `message` or `detail`. 407, 408, 421, 425 and 429 are retried.",
+        "Rejected permanently. Use 422, with the reason in `message`. 403, 404, 405, 407, 421, 425 and 429 are \
+         retried, and 408 and 499 are unknown outcomes.",
     ),
     (
         "503",

@@ -17,11 +17,11 @@ text_enum! {
         Conflict = "conflict",
         /// [`Failure::NotDelivered`], [`Failure::Crashed`] and [`Failure::NoDestination`].
         NotDelivered = "not_delivered",
-        /// [`Failure::Unavailable`] and [`Failure::StaleLookup`].
+        /// [`Failure::Unavailable`], [`Failure::TurnedAway`] and [`Failure::StaleLookup`].
         Unavailable = "unavailable",
         /// [`Failure::Misconfigured`], [`Failure::Unauthorized`] and [`Failure::Unreachable`].
         Misconfigured = "misconfigured",
-        /// [`Failure::Unknown`].
+        /// [`Failure::Unknown`], [`Failure::Unconfirmed`] and [`Failure::NotListed`].
         Unknown = "unknown",
     }
 }
@@ -47,8 +47,12 @@ impl Outcome {
             Err(Failure::NotDelivered(_) | Failure::Crashed(_) | Failure::NoDestination) => {
                 Outcome::NotDelivered
             }
-            Err(Failure::Unavailable { .. } | Failure::StaleLookup) => Outcome::Unavailable,
-            Err(Failure::Unknown(_) | Failure::NotListed) => Outcome::Unknown,
+            Err(
+                Failure::Unavailable { .. } | Failure::TurnedAway { .. } | Failure::StaleLookup,
+            ) => Outcome::Unavailable,
+            Err(Failure::Unknown(_) | Failure::Unconfirmed(_) | Failure::NotListed) => {
+                Outcome::Unknown
+            }
         }
     }
 }

@@ -155,6 +155,18 @@ impl Signal {
             return Some(Signal::Responded);
         };
 
+        match failure {
+            // Five different messages in a row show that the route is down. One message that is
+            // turned away again and again shows nothing, and must not hold up the others.
+            Failure::TurnedAway { .. } => {
+                let is_repetition = leased.failing_since.is_some() && !leased.is_probe;
+                return (!is_repetition).then_some(Signal::Failed);
+            }
+            // The receiver has responded, but perhaps not for the ERP behind it.
+            Failure::Unconfirmed(_) => return None,
+            _ => {}
+        }
+
         match report.next {
             // The message only waits for its settle window. That a lookup has worked proves little:
             // an ERP with a full disk can still read.

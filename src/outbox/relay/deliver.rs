@@ -17,7 +17,7 @@ use connector::http::nothing_changed;
 
 use super::policy::DeliveryPolicy;
 use super::report::{Next, Report, Uncertainty};
-use crate::connections::connection::outcome::{Failure, FailureKind, Receipt};
+use crate::connections::connection::outcome::{Confirmation, Failure, FailureKind, Receipt};
 use crate::db::Timestamp;
 use crate::outbox::Leased;
 
@@ -33,6 +33,9 @@ pub(super) trait Transport: Sync {
     /// A message in the form that this destination needs.
     type Message: Send + Sync;
 
+    /// The receipt of a message that was acknowledged, where nothing more can be known.
+    const ACCEPTED: Receipt = Receipt::created(None);
+
     /// Parses the stored message. Returns [`Failure::Conflict`] if it is unreadable.
     fn read(leased: &Leased, policy: &DeliveryPolicy) -> Result<Self::Message, Failure>;
 
@@ -46,6 +49,24 @@ pub(super) trait Transport: Sync {
         _deadline: Instant,
     ) -> impl Future<Output = Result<Option<Receipt>, Failure>> + Send {
         ready(Ok(None))
+    }
+
+    /// Looks for a message that [`Transport::send`] has reported as [`Failure::Unconfirmed`].
+    fn confirm(
+        &self,
+        message: &Self::Message,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Confirmation, Failure>> + Send {
+        async move {
+            let found = self.lookup(message, deadline).await?;
+            Ok(found.map_or(Confirmation::NotFound, Confirmation::Found))
+        }
+    }
+
+    /// Whether to [confirm](Transport::confirm) a message although the destination has never
+    /// confirmed one. That is how a receiver without numbers shows that it serves lookups.
+    fn tries_to_confirm(&self) -> bool {
+        false
     }
 
     /// Whether [`Transport::lookup`] works as a health check, even for a message it cannot find.
@@ -106,6 +127,20 @@ pub(super) async fn deliver<T: Transport>(
     }
 }
 
+/// Whether a lookup finds the message. This is no attempt, and a failure counts as "no".
+pub(super) async fn is_found<T: Transport>(
+    transport: &T,
+    leased: &Leased,
+    policy: &DeliveryPolicy,
+) -> bool {
+    let Ok(message) = T::read(leased, policy) else {
+        return false;
+    };
+
+    let deadline = Instant::now() + policy.timeout;
+    matches!(transport.lookup(&message, deadline).await, Ok(Some(_)))
+}
+
 /// One try to deliver one message.
 struct Attempt<'a, T: Transport> {
     transport: &'a T,
@@ -120,6 +155,12 @@ impl<T: Transport> Attempt<'_, T> {
     async fn run(&self, abort: impl Future<Output = ()>) -> Report {
         let mut abort = pin!(abort);
 
+        // The receiver may have an acknowledged message in a queue of its own, however long ago
+        // that was. Another copy could become a second order.
+        if self.leased.acknowledged_at.is_some() {
+            return self.confirm("it was acknowledged", abort).await;
+        }
+
         // A health check changes nothing, so an abort during it leaves no unknown outcome.
         let health = tokio::select! {
             biased;
@@ -133,10 +174,68 @@ impl<T: Transport> Attempt<'_, T> {
             };
         }
 
-        tokio::select! {
+        let report = tokio::select! {
             biased;
             report = self.verify_and_send() => report,
-            () = abort => self.aborted(),
+            () = &mut abort => return self.aborted(),
+        };
+
+        match &report.result {
+            Err(Failure::Unconfirmed(response)) => self.confirm(response, abort).await,
+            _ => report,
+        }
+    }
+
+    /// Looks up a message that the receiver has acknowledged without a number. `acknowledgement`
+    /// describes that response for operators.
+    async fn confirm(&self, acknowledgement: &str, abort: impl Future<Output = ()>) -> Report {
+        let accepted = Report::new(Ok(T::ACCEPTED), Uncertainty::Resolved);
+
+        // For a receiver that has never given a number or served a lookup, a 2xx is all there is.
+        let is_suspect =
+            self.leased.destination_has_confirmed || self.leased.acknowledged_at.is_some();
+        if !is_suspect && !self.transport.tries_to_confirm() {
+            return accepted;
+        }
+
+        let lookup = tokio::select! {
+            biased;
+            lookup = self.transport.confirm(&self.message, self.deadline()) => lookup,
+            () = abort => Err(Failure::NotDelivered("the service stopped".to_owned())),
+        };
+        let has_confirmed = matches!(lookup, Ok(Confirmation::Found(_) | Confirmation::Denied));
+
+        let (finding, next) = match lookup {
+            Ok(Confirmation::Found(found)) => {
+                let receipt = Receipt {
+                    erp_reference: found.erp_reference,
+                    ..T::ACCEPTED
+                };
+                return Report {
+                    has_confirmed,
+                    ..Report::new(Ok(receipt), Uncertainty::Resolved)
+                };
+            }
+
+            Ok(Confirmation::NotFound) | Err(_) if !is_suspect => return accepted,
+
+            Ok(Confirmation::NotFound | Confirmation::Denied) => {
+                ("a lookup does not find it".to_owned(), Next::LookupAgain)
+            }
+            Err(failure) => (format!("its lookup has failed ({failure})"), Next::Backoff),
+        };
+
+        // Like any request that may have arrived, the acknowledged one starts a settle window.
+        let uncertainty = match self.leased.acknowledged_at {
+            Some(_) => Uncertainty::Unchanged,
+            None => Uncertainty::Raised,
+        };
+        let unconfirmed = Failure::Unconfirmed(format!("{finding}, although {acknowledgement}"));
+
+        Report {
+            next,
+            has_confirmed,
+            ..Report::new(Err(unconfirmed), uncertainty)
         }
     }
 
@@ -162,6 +261,7 @@ impl<T: Transport> Attempt<'_, T> {
         let deadline = self.deadline();
         let mut report = match self.transport.send(&self.message, deadline).await {
             Ok(receipt) => self.advance(receipt, deadline).await,
+            Err(failure @ Failure::TurnedAway { .. }) => self.turned_away(failure),
             Err(failure) => Report {
                 // A destination that has just responded to a lookup is not frozen.
                 has_stalled: window_end.is_none() && self.has_stalled(&failure),
@@ -186,6 +286,31 @@ impl<T: Transport> Attempt<'_, T> {
         }
 
         report
+    }
+
+    /// The report of a request that the receiver, or something before it, has not let in.
+    fn turned_away(&self, failure: Failure) -> Report {
+        // The route works for other messages, so waiting will not help this one.
+        let next = if self.leased.fails_alone {
+            Next::Operator
+        } else {
+            Next::Backoff
+        };
+
+        // Whatever has turned this request away may also have said "not found" to its lookup, so
+        // the settle window starts again.
+        let follows_lookup =
+            self.leased.unknown_since.is_some() && self.verification.waits_for_settle_window();
+        let uncertainty = if follows_lookup {
+            Uncertainty::Raised
+        } else {
+            Uncertainty::Unchanged
+        };
+
+        Report {
+            next,
+            ..Report::new(Err(failure), uncertainty)
+        }
     }
 
     /// Checks whether an earlier attempt arrived. Continues if it is safe to send.
@@ -219,7 +344,10 @@ impl<T: Transport> Attempt<'_, T> {
                     before: true,
                     ..found
                 };
-                self.advance(receipt, self.deadline()).await
+                Report {
+                    has_confirmed: true,
+                    ..self.advance(receipt, self.deadline()).await
+                }
             }
 
             Ok(None) if may_send_if_absent => return ControlFlow::Continue(()),
@@ -284,7 +412,10 @@ impl<T: Transport> Attempt<'_, T> {
             ..receipt
         };
 
-        Report::new(Ok(receipt), Uncertainty::Resolved)
+        Report {
+            has_confirmed: self.leased.kind.is_export() && receipt.erp_reference.is_some(),
+            ..Report::new(Ok(receipt), Uncertainty::Resolved)
+        }
     }
 
     /// The document exists, so the next attempt must look it up, whatever the failure is.
@@ -332,6 +463,8 @@ impl<T: Transport> Attempt<'_, T> {
 
         let lookup = self.transport.lookup(&self.message, self.deadline()).await;
         match lookup.map_err(nothing_changed) {
+            // A receiver that serves no lookups is up, too.
+            Err(Failure::TurnedAway { .. }) => Ok(()),
             Err(failure) if failure.kind() == FailureKind::NotSent => Err(failure),
             _ => Ok(()),
         }

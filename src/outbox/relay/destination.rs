@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use smtp::Mailers;
 
-use super::deliver::deliver;
+use super::deliver::{deliver, is_found};
 use super::policy::DeliveryPolicy;
 use super::report::Report;
 use crate::config::Config;
@@ -98,6 +98,15 @@ impl AnyTransport {
             AnyTransport::Mail(transport) => {
                 deliver(&**transport, leased, policy, lease_start, abort).await
             }
+        }
+    }
+
+    /// Whether a lookup finds the message. See [`is_found`].
+    pub(super) async fn is_found(&self, message: &Leased, policy: &DeliveryPolicy) -> bool {
+        match self {
+            AnyTransport::Erp(transport) => is_found(&**transport, message, policy).await,
+            AnyTransport::Shop(transport) => is_found(&**transport, message, policy).await,
+            AnyTransport::Mail(_) => false,
         }
     }
 }

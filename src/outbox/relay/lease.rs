@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::slice;
 use std::time::Duration;
 
-use diesel::dsl::{case_when, sql};
+use diesel::dsl::{case_when, exists, sql};
 use diesel::prelude::*;
 use diesel::sql_types::{Bool, Integer, Text};
 
@@ -31,6 +31,10 @@ const LOCK_WAIT: Duration = Duration::from_secs(1);
 /// How many candidates are read per free slot. The scan widens only while the candidates are
 /// blocked by earlier messages of their orders.
 const SCAN_FACTORS: [usize; 3] = [1, 8, 64];
+
+/// After so many counted attempts, a message is compared with the others of its connection. By
+/// default the next attempt follows within 31 seconds of the first.
+const ATTEMPTS_BEFORE_COMPARING: i32 = 5;
 
 /// The limits of one lease transaction.
 #[derive(Clone, Copy, Debug)]
@@ -57,6 +61,7 @@ struct Candidate {
     counted_attempts: i32,
     failing_since: Option<Timestamp>,
     unknown_since: Option<Timestamp>,
+    acknowledged_at: Option<Timestamp>,
     resend_requested: i32,
     destination_changed: i32,
     trace_id: String,
@@ -372,10 +377,51 @@ fn begin_attempts(
             leased.ledger = ledger.map(Box::new);
         }
         leased.not_found_since = attempt::not_found_since(db, &leased)?;
+        leased.fails_alone = fails_alone(db, &leased)?;
 
         all.push(leased);
     }
     Ok(all)
+}
+
+/// Whether a message has failed several times, and its destination has accepted a newer one since
+/// the first of those failures. An older one does not count: it may have been in flight when an
+/// outage began.
+fn fails_alone(db: &mut Db, leased: &Leased) -> Result<bool, DbError> {
+    let Some(failing_since) = leased.failing_since else {
+        return Ok(false);
+    };
+    if leased.is_probe || leased.counted_attempts < ATTEMPTS_BEFORE_COMPARING {
+        return Ok(false);
+    }
+
+    // Message ids are time-ordered, and a final message keeps the time of its end as its due time.
+    let delivered_since = outbox::table
+        .filter(outbox::tenant_id.eq(&leased.tenant_id))
+        .filter(outbox::message_id.gt(&leased.message_id))
+        .filter(outbox::destination.eq_any(leased.destination.sharing()))
+        .filter(outbox::last_outcome.eq(Outcome::Delivered))
+        .filter(outbox::next_attempt_at.gt(failing_since));
+    Ok(on_db!(db, conn => diesel::select(exists(delivered_since)).get_result(conn))?)
+}
+
+/// Reads a message for a lookup, without leasing it. It has no token, so it can record no attempt.
+pub(super) fn peek(
+    db: &mut Db,
+    connection: &Connection,
+    message_id: &str,
+    now: Timestamp,
+) -> Result<Leased, DbError> {
+    let query = outbox::table.find((&connection.tenant_id, message_id));
+    let (candidate, payload): (Candidate, String) = on_db!(db, conn => query
+        .select((Candidate::as_select(), outbox::payload))
+        .first(conn))?;
+
+    let no_lease = NewLease {
+        token: String::new(),
+        payload,
+    };
+    Ok(candidate.into_leased(no_lease, connection, false, now))
 }
 
 /// What a relay gets by leasing a message.
@@ -428,7 +474,7 @@ fn mark_as_leased(
 }
 
 impl Candidate {
-    /// The message as its attempt sees it, without the two fields that take further queries.
+    /// The message as its attempt sees it, without the three fields that take further queries.
     fn into_leased(
         self,
         lease: NewLease,
@@ -453,7 +499,10 @@ impl Candidate {
             failing_since: self.failing_since.map(|since| since.min(now)),
             unknown_since: self.unknown_since.map(|since| since.min(now)),
             stalled_at: connection.stalled_at.filter(|at| *at <= now),
+            acknowledged_at: self.acknowledged_at.map(|at| at.min(now)),
+            destination_has_confirmed: connection.has_confirmed,
             not_found_since: None,
+            fails_alone: false,
             ledger: None,
             restored_at: connection.restored_at,
             resend_requested: self.resend_requested != 0,

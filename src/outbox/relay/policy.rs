@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::config::{Config, RetryPolicy};
-use crate::db::DbError;
+use crate::db::{DbError, Timestamp};
 use crate::idempotency::Retention;
 
 /// The settings that govern delivery.
@@ -56,6 +56,13 @@ impl DeliveryPolicy {
     pub(super) fn probe_backoff(&self, failures: u32, jitter: Jitter) -> Duration {
         let shortest = self.max_backoff(failures) / 2;
         self.backoff(failures, jitter).max(shortest)
+    }
+
+    /// As long as has passed `since` a time, but from `base` to `cap`. That doubles the delay each
+    /// time, without a count of the attempts.
+    pub(super) fn doubling_delay(&self, since: Timestamp, now: Timestamp) -> Duration {
+        let elapsed = (now - since).to_std().unwrap_or_default();
+        elapsed.max(self.retry.base).min(self.retry.cap)
     }
 
     /// The default settings.

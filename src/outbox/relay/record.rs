@@ -73,9 +73,10 @@ pub(super) fn commit_attempts(
         let Recorded { recorded, lost } = record_all(db, &queue.tenant_id, finished, policy, now)?;
 
         // The row is missing while an operator replaces the connection.
-        let Some(before) = connection else {
+        let Some(mut before) = connection else {
             return Ok(Committed { lost, leased: None });
         };
+        remember_confirmation(db, &mut before, finished)?;
 
         // 3. Have the ERP's sales read again where the results call for that.
         make_checks_due(db, &before, finished, now)?;
@@ -271,6 +272,7 @@ struct MessageChange {
     counted_attempts: i32,
     failing_since: Option<Timestamp>,
     unknown_since: Option<Timestamp>,
+    acknowledged_at: Option<Timestamp>,
     resend_requested: i32,
     last_outcome: Outcome,
 }
@@ -291,6 +293,8 @@ impl MessageChange {
             Some(FailureKind::NotSent | FailureKind::Misconfigured)
         );
 
+        let is_acknowledged = matches!(result, Err(Failure::Unconfirmed(_)));
+
         MessageChange {
             state: plan.state,
             lease_token: None,
@@ -298,6 +302,7 @@ impl MessageChange {
             counted_attempts: leased.counted_attempts + i32::from(plan.counts),
             failing_since: leased.failing_since.or(starts_budget.then_some(now)),
             unknown_since: plan.unknown_since,
+            acknowledged_at: leased.acknowledged_at.or(is_acknowledged.then_some(now)),
             resend_requested: i32::from(leased.resend_requested && had_no_effect),
             last_outcome: Outcome::of(result),
         }
@@ -384,6 +389,23 @@ fn write_late(
     attempt::end(db, &leased.tenant_id, message_ids, &superseded, now)?;
 
     Ok(true)
+}
+
+/// Stores in a locked connection that its destination has confirmed a message for the first time.
+fn remember_confirmation(
+    db: &mut Db,
+    connection: &mut Connection,
+    finished: &[FinishedAttempt],
+) -> Result<(), DbError> {
+    let has_confirmed = finished.iter().any(|FinishedAttempt { leased, report }| {
+        report.has_confirmed && leased.connection_created_at == connection.created_at
+    });
+    if connection.has_confirmed || !has_confirmed {
+        return Ok(());
+    }
+
+    connection.has_confirmed = true;
+    connection::save_confirmed(db, connection)
 }
 
 /// Makes the check of each order due whose message the ERP has accepted or rejected. An ERP that is

@@ -46,6 +46,8 @@ pub(super) struct Report {
     pub(super) is_only_evidence: bool,
     /// Whether the attempt's first request timed out, which suggests a frozen destination.
     pub(super) has_stalled: bool,
+    /// Whether the destination has given an order's number, or has served a lookup.
+    pub(super) has_confirmed: bool,
 }
 
 impl Report {
@@ -56,6 +58,7 @@ impl Report {
             next: Next::Backoff,
             is_only_evidence: false,
             has_stalled: false,
+            has_confirmed: false,
         }
     }
 
@@ -81,13 +84,13 @@ impl Report {
 
     /// The delay that the destination asked for with `Retry-After`, at most the backoff cap.
     pub(super) fn retry_after(&self, retry: &RetryPolicy) -> Option<Duration> {
-        let Err(Failure::Unavailable {
-            retry_after: Some(delay),
-            ..
-        }) = self.result
+        let Err(Failure::Unavailable { retry_after, .. } | Failure::TurnedAway { retry_after, .. }) =
+            self.result
         else {
             return None;
         };
+
+        let delay = retry_after?;
         Some(delay.min(retry.cap)).filter(|delay| !delay.is_zero())
     }
 }

@@ -57,6 +57,21 @@ pub(super) fn plan(
         return plan;
     };
 
+    // An acknowledged message is only looked up, at doubling intervals. A lookup that began one
+    // settle window after the first is the last. None of them counts, so no budget ends this early.
+    if matches!(failure, Failure::Unconfirmed(_)) {
+        let acknowledged_at = leased.acknowledged_at.unwrap_or(now);
+        let window_end = acknowledged_at + policy.settle_window;
+
+        if leased.acknowledged_at.is_some() && window_end <= leased.leased_at {
+            plan.state = State::DeadLetter;
+        } else {
+            let next_lookup = now + policy.doubling_delay(acknowledged_at, now);
+            plan.next_attempt_at = next_lookup.min(window_end).max(now);
+        }
+        return plan;
+    }
+
     match failure.kind() {
         FailureKind::Rejected if reports_a_fact(leased.kind) => plan.state = State::DeadLetter,
         FailureKind::Rejected => plan.state = State::Rejected,
@@ -481,6 +496,32 @@ mod tests {
                 after(2, 400),
                 then(Next::SlowBackoff),
                 (Waiting, 400, true),
+            ),
+        ]);
+    }
+
+    #[test]
+    fn an_acknowledged_message_is_looked_up_for_one_settle_window() {
+        let acknowledged = |seconds| Leased {
+            acknowledged_at: Some(ago(seconds)),
+            leased_at: now(),
+            ..after(19, seconds)
+        };
+        let missing = || failed(Failure::Unconfirmed);
+        check([
+            ("first lookup", first(), missing(), (Waiting, 1, false)),
+            ("doubles", acknowledged(8), missing(), (Waiting, 8, false)),
+            (
+                "the window's end",
+                acknowledged(100),
+                missing(),
+                (Waiting, 20, false),
+            ),
+            (
+                "last lookup",
+                acknowledged(120),
+                missing(),
+                (DeadLetter, 0, false),
             ),
         ]);
     }

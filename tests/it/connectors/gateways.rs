@@ -138,49 +138,20 @@ async fn webhook_responses_are_classified() {
     for (number, (step, meaning)) in (0_u32..).zip([
         (Step::Status(400), "rejected"),
         (Step::Status(422), "rejected"),
-        (Step::AcceptWith("OK"), "taken"),
-        (Step::AcceptWith(""), "taken"),
-        (Step::AcceptWith("{}"), "taken"),
+        (Step::Accept, "taken"),
+        (Step::AcceptWith("OK"), "unconfirmed"),
+        (Step::AcceptWith(""), "unconfirmed"),
+        (Step::AcceptWith("{}"), "unconfirmed"),
         (Step::Page(200), "unknown"),
-        (Step::Page(202), "unknown"),
-        (Step::Status(301), "unavailable"),
-        (Step::Page(302), "unavailable"),
-        (Step::Page(303), "unknown"),
-        (Step::Status(308), "unavailable"),
-        (Step::Page(400), "unavailable"),
+        (Step::Status(302), "unknown"),
+        (Step::Page(400), "turned away"),
         (Step::Page(401), "unauthorized"),
-        (Step::Page(403), "unavailable"),
-        (Step::Page(404), "unavailable"),
-        (Step::Page(409), "unavailable"),
-        (Step::Page(500), "unknown"),
         (Step::Page(503), "unavailable"),
         (Step::Status(401), "unauthorized"),
-        (Step::Status(403), "rejected"),
-        (Step::Status(404), "rejected"),
-        (
-            Step::NoRoute(r#"{"message":"no Route matched with those values","request_id":"1"}"#),
-            "unavailable",
-        ),
-        (
-            Step::NoRoute(r#"{"status":404,"error":"Not Found","message":""}"#),
-            "unavailable",
-        ),
-        (
-            Step::NoRoute(r#"{"error":"Not Found","message":"Product ROUTER-AX3 not found"}"#),
-            "rejected",
-        ),
-        (Step::NoRoute(r#"{"detail":"Not found."}"#), "unavailable"),
-        (
-            Step::NoRoute(r#"{"message":"Request does not match any route."}"#),
-            "unavailable",
-        ),
-        (Step::NoRoute("{}"), "unavailable"),
-        (Step::Status(405), "rejected"),
-        (Step::Status(410), "rejected"),
-        (Step::Status(407), "unavailable"),
-        (Step::Status(408), "unavailable"),
-        (Step::Status(421), "unavailable"),
-        (Step::Status(425), "unavailable"),
+        (Step::Status(404), "turned away"),
+        (Step::Status(408), "unknown"),
+        (Step::Status(409), "unknown"),
+        (Step::AcceptThen(409), "taken"),
         (Step::Status(429), "unavailable"),
         (Step::Busy("1"), "unavailable"),
         (Step::Status(500), "unknown"),
@@ -202,6 +173,8 @@ async fn webhook_responses_are_classified() {
             Err(Failure::Unreachable(_)) => "unreachable",
             Err(Failure::NotDelivered(_) | Failure::Crashed(_)) => "not delivered",
             Err(Failure::Unavailable { .. }) => "unavailable",
+            Err(Failure::TurnedAway { .. }) => "turned away",
+            Err(Failure::Unconfirmed(_)) => "unconfirmed",
             Err(Failure::Unknown(_) | Failure::NotListed) => "unknown",
             Err(Failure::NoDestination) => "nobody there",
             Err(Failure::StaleLookup) => "stale lookup",
@@ -209,7 +182,7 @@ async fn webhook_responses_are_classified() {
         assert_eq!(said, meaning, "{step:?}");
     }
     // Each was one request: nothing below the relay tries again.
-    assert_eq!(erp.requests("POST").len(), 40);
+    assert_eq!(erp.requests("POST").len(), 23);
 
     let gone = format!("http://{UNREACHABLE}/orders");
     let gateway = gateways()

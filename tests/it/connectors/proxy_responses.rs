@@ -39,7 +39,7 @@ on_either_database! {
     async fn cache_503_and_stale_404_are_inconclusive(world: World) {
         let (shop, relay) = (world.shop(), ManualRelay::new(&world, &[WINDOW_IS_OVER]));
         let (forced, late) = ("age: 3600\r\ncache-control: no-store\r\n", "age: 3600\r\n");
-        let (url, asked) = cache(vec![(503, "", "Backend fetch failed"), (404, forced, ""), (404, late, ""), (200, "", "")]);
+        let (url, asked) = cache(vec![(503, "", "Backend fetch failed"), (404, forced, ""), (404, late, ""), (200, "", r#"{"erpReference":"SO-1"}"#)]);
         set(&world, &remote(TENANT, Destination::Erp, "webhook", &url));
         let (_, operation_id) = create(&shop, "1").await;
         let unknown_since = || world.rows("SELECT unknown_since FROM outbox WHERE state = 'waiting'");
@@ -65,7 +65,7 @@ on_either_database! {
         let done = operation(&shop, &operation_id).await;
         let seen = ["unknown", "unknown", "unavailable", "delivered"];
         assert_eq!((&done["status"], outcomes(&done)), (&json!("succeeded"), seen.map(str::to_owned).to_vec()));
-        let said = "the ERP returned 200 with an HTML page, probably from a login, a maintenance notice or a firewall";
+        let said = "the ERP returned 200 with an HTML page, probably from a login, a maintenance notice or a firewall: Log in";
         assert_eq!(done["erp"]["attempts"][0]["detail"], said);
         assert_eq!((erp.orders(), &order(&shop, &order_id).await["erpReference"]), (vec!["web/1".to_owned()], &json!("SO-1")));
     }
@@ -86,7 +86,7 @@ on_either_database! {
     }
 
     async fn order_blocked_by_a_page_is_retried_then_dead_lettered(world: World) {
-        for step in [Step::Page(302), Step::Status(302), Step::Page(403), Step::Page(404)] {
+        for step in [Step::Page(400), Step::Page(403), Step::Page(404), Step::Status(404)] {
             let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_RETRY_ATTEMPTS", "3")]));
             let shop = shop_with(&world, &erp, "hold");
             let name = format!("{step:?}");

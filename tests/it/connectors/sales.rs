@@ -72,8 +72,8 @@ pub fn name_of(failure: &Failure) -> &'static str {
         Failure::Unauthorized(_) => "unauthorized",
         Failure::Unreachable(_) => "unreachable",
         Failure::NotDelivered(_) | Failure::Crashed(_) => "not delivered",
-        Failure::Unavailable { .. } => "unavailable",
-        Failure::Unknown(_) | Failure::NotListed => "unknown",
+        Failure::Unavailable { .. } | Failure::TurnedAway { .. } => "unavailable",
+        Failure::Unknown(_) | Failure::Unconfirmed(_) | Failure::NotListed => "unknown",
         Failure::NoDestination => "nobody there",
         Failure::StaleLookup => "stale lookup",
     }

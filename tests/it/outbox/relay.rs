@@ -12,6 +12,7 @@ mod no_lost_orders;
 mod outcomes;
 pub mod plans;
 mod refunds;
+mod responses;
 mod retry;
 mod rolling_upgrade;
 mod shops;

@@ -46,8 +46,10 @@ pub enum Step {
     Status(u16),
     /// A proxy responds with this status and an HTML page.
     Page(u16),
-    /// A proxy responds with 404 and this text.
-    NoRoute(&'static str),
+    /// Responds with this status and this text, without executing it.
+    Respond(u16, &'static str),
+    /// Executes it and responds with this status and no body.
+    AcceptThen(u16),
     /// Executes it and responds with 200 and this text.
     AcceptWith(&'static str),
     /// Responds with 422 and this message.
@@ -203,6 +205,11 @@ impl FakeErp {
             .decode(secret.trim_start_matches("whsec_"))
             .expect("the secret of a test is Base64");
         self.state.lock().secret = Some(secret);
+    }
+
+    /// Executes a message that it has only acknowledged, as a receiver with a queue does.
+    pub fn execute_late(&self, request: &Request) {
+        take(&self.state, request);
     }
 
     /// Resumes the requests that hang.
@@ -384,7 +391,11 @@ fn act(state: &State, request: &Request, step: Step) -> Option<String> {
             PAGE_HEADERS,
             "<!DOCTYPE html>\n<title>Log in</title>",
         )),
-        Step::NoRoute(text) => Some(http_response(404, "", text)),
+        Step::Respond(status, text) => Some(http_response(status, "", text)),
+        Step::AcceptThen(status) => {
+            take(state, request);
+            Some(http_response(status, "", ""))
+        }
         Step::AcceptWith(text) => {
             take(state, request);
             // PHP's default content type.

@@ -113,6 +113,14 @@ impl ManualRelay {
             .expect("the database of the test works");
     }
 
+    /// Looks up the acknowledged dead letters that are due.
+    pub async fn look_for_unconfirmed(&self) {
+        self.relay
+            .look_for_unconfirmed()
+            .await
+            .expect("the database of the test works");
+    }
+
     /// Attempts the due messages for the tenant's ERP. The first poll of the future requests the
     /// lease.
     pub async fn serve_erp(&self) {

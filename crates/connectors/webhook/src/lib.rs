@@ -10,22 +10,24 @@ use connector::erp::{
     Capabilities, Driver, Gateway, MessageType, Outgoing, Report, ReportRequest, Verification,
     unsupported,
 };
-use connector::http::{Client, Peer, Request, Response, retry_after};
-use connector::outcome::shortened;
+use connector::http::{Client, Peer, Request, Response};
+use connector::outcome::Confirmation;
 use connector::{Access, Failure, Receipt, Settings};
-use model::json;
 use model::time::Timestamp;
 use url::Url;
 
 use crate::signature::SigningKey;
 
 pub mod options;
+mod proof;
 pub mod reports;
 pub mod sandbox;
 mod shop;
 pub mod signature;
+mod words;
 
 use options::{Options, UnknownOutcome};
+use proof::{Proof, classify, describe, erp_reference};
 pub use reports::SALE_NOT_FOUND;
 pub use shop::ShopWebhook;
 
@@ -96,11 +98,35 @@ pub struct Envelope<'a> {
     /// What a lookup asks for.
     reference: &'a str,
     payload: &'a str,
-    is_cancellation: bool,
+    topic: Topic,
     verification: Verification,
     /// The time of the attempt, which is signed with the message.
     pub now: Timestamp,
     settled_at: Option<Timestamp>,
+}
+
+/// What a message is about, as far as that changes the meaning of its response.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Topic {
+    /// An order, or a notification to a shop that serves lookups. A lookup can find it.
+    Findable,
+    /// A payment or a refund, or the reversal of one.
+    Money,
+    /// A cancellation.
+    Cancellation,
+    /// Anything else, such as a hold.
+    Other,
+}
+
+impl Topic {
+    fn of(message_type: MessageType) -> Topic {
+        match message_type {
+            MessageType::OrderCancelled => Topic::Cancellation,
+            _ if message_type.is_export() => Topic::Findable,
+            _ if message_type.is_money() => Topic::Money,
+            _ => Topic::Other,
+        }
+    }
 }
 
 fn signing_key(variable: &str, secret: &str) -> Result<SigningKey, Failure> {
@@ -156,7 +182,7 @@ impl Webhook {
             message_id: &message.message_id,
             reference: &message.reference,
             payload: &message.payload,
-            is_cancellation: message.message_type == MessageType::OrderCancelled,
+            topic: Topic::of(message.message_type),
             verification: self.verification(message.message_type),
             now: message.now,
             settled_at: message.settled_at,
@@ -211,76 +237,107 @@ impl Webhook {
             .header("webhook-signature", self.signatures(id, timestamp, "")))
     }
 
-    async fn lookup(&self, delivery: &Envelope<'_>) -> Result<Option<Receipt>, Failure> {
+    async fn lookup(&self, delivery: &Envelope<'_>) -> Result<Confirmation, Failure> {
         let peer = self.client.peer();
         let request = self.lookup_request(delivery.reference, delivery.message_id, delivery.now)?;
         // The response may describe a long sale, and `erpReference` can be read only from all of it.
         let request = request.max_response(reports::MAX_REPORT);
         let response = self.client.send(request).await?;
         match response.status {
-            // A proxy reports the ERP as down (520 to 530 are Cloudflare's). A lookup has no
-            // effect.
-            502 | 504 | 520..=530 => Err(Failure::Unavailable {
-                detail: classify(peer, &response, delivery.now).to_string(),
+            // A proxy sends us elsewhere, or reports the ERP as down (520 to 530 are Cloudflare's).
+            // A lookup has no effect.
+            300..=399 | 408 | 502 | 504 | 520..=530 => Err(Failure::Unavailable {
+                detail: describe(peer, &response),
                 retry_after: None,
             }),
             _ if response.is_html() => Err(classify(peer, &response, delivery.now)),
-            200 => Ok(Some(Receipt::already_there(erp_reference(&response)))),
+            200 => {
+                let receipt = Receipt::already_there(erp_reference(&response));
+                Ok(Confirmation::Found(receipt))
+            }
             // It may be a cached response from before the order arrived.
             404 if is_too_old(&response, delivery) => Err(Failure::StaleLookup),
-            404 => Ok(None),
+            404 if reports::says_sale_not_found(&response) => Ok(Confirmation::Denied),
+            404 => Ok(Confirmation::NotFound),
             _ => Err(classify(peer, &response, delivery.now)),
         }
     }
 
-    /// Interprets a 409. A proxy or a lock conflict can cause one too, so require proof: an order
-    /// number in the response, or a lookup if the receiver supports it.
+    /// Sends a message once. Of the responses that [`Webhook::interpret`] accepts, two are too weak
+    /// without an `erpReference`, and leave the next step to the relay.
+    async fn deliver(&self, delivery: &Envelope<'_>) -> Result<Receipt, Failure> {
+        let response = self.post(delivery).await?;
+        let receipt = self.interpret(&response, delivery).await?;
+        if erp_reference(&response).is_some() {
+            return Ok(receipt);
+        }
+
+        let detail = || describe(self.client.peer(), &response);
+        let is_first_copy = delivery.settled_at.is_none();
+
+        match Proof::of(&response) {
+            // A workflow tool responds 200 even if the workflow has failed.
+            Proof::Acknowledged if delivery.topic == Topic::Findable => {
+                Err(Failure::Unconfirmed(detail()))
+            }
+            // No earlier attempt can have arrived, so this is more likely a deadlock than a
+            // duplicate. The receiver is idempotent, so one more copy can find that out.
+            Proof::Conflict if is_first_copy && self.is_idempotent_for(delivery) => {
+                Err(Failure::Unknown(detail()))
+            }
+            _ => Ok(receipt),
+        }
+    }
+
+    /// Whether the response to a message says that the receiver has it.
+    pub async fn interpret(
+        &self,
+        response: &Response,
+        delivery: &Envelope<'_>,
+    ) -> Result<Receipt, Failure> {
+        let is_cancellation = delivery.topic == Topic::Cancellation;
+
+        match Proof::of(response) {
+            Proof::Acknowledged if is_cancellation => Ok(Receipt::CANCELLED),
+            Proof::Acknowledged => Ok(Receipt::created(erp_reference(response))),
+            Proof::Conflict if is_cancellation => Ok(Receipt::CANCELLED_BEFORE),
+            Proof::Conflict => self.confirm_duplicate(response, delivery).await,
+            _ => Err(classify(self.client.peer(), response, delivery.now)),
+        }
+    }
+
+    /// Interprets a 409. A deadlock causes one too, so a duplicate needs proof: an `erpReference`,
+    /// the receiver's promise to recognise duplicates, or a lookup.
     async fn confirm_duplicate(
         &self,
         response: &Response,
         delivery: &Envelope<'_>,
     ) -> Result<Receipt, Failure> {
         let number = erp_reference(response);
-        if number.is_some() || delivery.verification != Verification::LookupAndWait {
+        if number.is_some() || self.is_idempotent_for(delivery) {
             return Ok(Receipt::already_there(number));
         }
-        let peer = self.client.peer();
-        let not_visible = || {
-            format!(
-                "{peer} returned 409{}, but the lookup did not find the order",
-                reason(response)
-            )
-        };
-        self.lookup(delivery)
-            .await
-            .ok()
-            .flatten()
-            .ok_or_else(|| Failure::Unknown(not_visible()))
-    }
 
-    async fn deliver(&self, delivery: &Envelope<'_>) -> Result<Receipt, Failure> {
-        let response = self.post(delivery).await?;
-        self.interpret(&response, delivery).await
-    }
-
-    /// What the response to a message says about its delivery.
-    pub async fn interpret(
-        &self,
-        response: &Response,
-        delivery: &Envelope<'_>,
-    ) -> Result<Receipt, Failure> {
-        let peer = self.client.peer();
-        match response.status {
-            503 if response.may_have_reached_upstream() => Err(Failure::Unknown(format!(
-                "a proxy returned 503, possibly after forwarding the request to {peer}"
-            ))),
-            _ if response.is_html() => Err(classify(peer, response, delivery.now)),
-            200..=299 if delivery.is_cancellation => Ok(Receipt::CANCELLED),
-            200..=299 => Ok(Receipt::created(erp_reference(response))),
-            409 if delivery.is_cancellation => Ok(Receipt::CANCELLED_BEFORE),
-            409 => self.confirm_duplicate(response, delivery).await,
-            _ => Err(classify(peer, response, delivery.now)),
+        if delivery.verification == Verification::LookupAndWait
+            && let Ok(Confirmation::Found(receipt)) = self.lookup(delivery).await
+        {
+            return Ok(receipt);
         }
+
+        Err(Failure::Unknown(describe(self.client.peer(), response)))
+    }
+
+    /// Whether the receiver has promised to recognise a copy of this message. For money, only
+    /// `--unknown-outcome resend` is such a promise.
+    fn is_idempotent_for(&self, delivery: &Envelope<'_>) -> bool {
+        if delivery.topic == Topic::Money {
+            return self.options.unknown_outcome == UnknownOutcome::Resend;
+        }
+
+        matches!(
+            delivery.verification,
+            Verification::Resend | Verification::ResendState
+        )
     }
 }
 
@@ -301,89 +358,6 @@ fn is_too_old(response: &Response, delivery: &Envelope<'_>) -> bool {
         .and_then(|at| (delivery.now - at).to_std().ok());
     age.zip(settled_for)
         .is_some_and(|(age, settled_for)| age > settled_for)
-}
-
-/// The response's `erpReference` field.
-fn erp_reference(response: &Response) -> Option<String> {
-    let body = json::parse(response.body.as_bytes()).ok()?;
-    body.text("erpReference")
-        .filter(|text| (1..=255).contains(&text.chars().count()))
-        .map(str::to_owned)
-}
-
-/// Classifies a response that is neither a success nor a duplicate.
-fn classify(peer: Peer, response: &Response, now: Timestamp) -> Failure {
-    let detail = format!("{peer} returned {}{}", response.status, reason(response));
-    let unavailable = |detail| Failure::Unavailable {
-        detail,
-        retry_after: retry_after(&response.headers, now),
-    };
-    match response.status {
-        // A wrong secret affects every message, and no order may be rejected for it.
-        401 => Failure::Unauthorized(format!("{detail}; check {UNAUTHORIZED_HINT}")),
-        // "See Other" implies that the request may have been processed.
-        303 => Failure::Unknown(detail),
-        // 407 and 421 concern the route, such as a CDN's certificate (RFC 9110, sections 15.5.8 and
-        // 15.5.20).
-        300..=399 | 407 | 408 | 421 | 425 | 429 | 503 => unavailable(detail),
-        400..=499 if response.is_html() => unavailable(detail),
-        // A proxy without a route, as during a deploy. It says nothing about the message.
-        403..=405 if has_no_route(response) => unavailable(detail),
-        400..=499 => Failure::Rejected(detail),
-        _ => Failure::Unknown(detail),
-    }
-}
-
-/// Whether the response is the generic one of an API gateway or framework for an unknown route.
-fn has_no_route(response: &Response) -> bool {
-    const BARE: [&str; 4] = [
-        "forbidden",
-        "not found",
-        "resource not found",
-        "method not allowed",
-    ];
-    // From NestJS, Spring and Amazon API Gateway.
-    const PARTS: [&str; 3] = [
-        "cannot post",
-        "no static resource",
-        "missing authentication token",
-    ];
-    // Most others use this word.
-    let names_a_route = |reason: &str| reason.split([' ', ':']).any(|word| word == "route");
-    let Ok(body) = json::parse(response.body.as_bytes()) else {
-        return true;
-    };
-    let mut reason = ["message", "detail", "error"]
-        .into_iter()
-        .filter_map(|name| body.text(name));
-    let reason = reason
-        .find(|text| !text.is_empty())
-        .map(|text| text.trim_end_matches('.').to_lowercase());
-    reason.is_none_or(|reason| {
-        BARE.contains(&reason.as_str())
-            || names_a_route(&reason)
-            || PARTS.iter().any(|part| reason.contains(part))
-    })
-}
-
-/// The `message` or `detail` field of a JSON response, as a suffix for an error message.
-fn reason(response: &Response) -> String {
-    if response.is_html() {
-        return " with an HTML page, probably from a login, a maintenance notice or a firewall"
-            .to_owned();
-    }
-    let Ok(body) = json::parse(response.body.as_bytes()) else {
-        return String::new();
-    };
-    let text = body
-        .text("message")
-        .or_else(|| body.text("detail"))
-        .unwrap_or_default();
-    if text.is_empty() {
-        String::new()
-    } else {
-        format!(": {}", shortened(text))
-    }
 }
 
 #[async_trait]
@@ -474,6 +448,10 @@ impl Gateway for Webhook {
             return self.find_money(message).await;
         }
 
+        Ok(self.confirm(message).await?.into_receipt())
+    }
+
+    async fn confirm(&self, message: &Outgoing) -> Result<Confirmation, Failure> {
         self.lookup(&self.envelope(message)).await
     }
 

@@ -87,7 +87,18 @@ impl Webhook {
 
         Err(match classify(self.client.peer(), &response, now) {
             // The receiver is up, and may well report other sales.
-            Failure::Rejected(detail) => Failure::Crashed(detail),
+            Failure::Rejected(detail)
+            | Failure::TurnedAway {
+                detail,
+                retry_after: None,
+            } => Failure::Crashed(detail),
+            Failure::TurnedAway {
+                detail,
+                retry_after,
+            } => Failure::Unavailable {
+                detail,
+                retry_after,
+            },
             Failure::Unknown(detail) if response.status == 500 => Failure::Crashed(detail),
             // A lookup has no effect, so its outcome is never in doubt.
             Failure::Unknown(detail) => Failure::Unavailable {

@@ -8,7 +8,7 @@ use connector::{Access, Failure, Receipt, Settings};
 use model::time::Timestamp;
 use serde_json::Value;
 
-use super::{Envelope, UnknownOutcome, Webhook};
+use super::{Envelope, Topic, UnknownOutcome, Webhook};
 
 /// The gateway to one shop's receiver.
 pub struct ShopWebhook(Webhook);
@@ -31,12 +31,18 @@ impl ShopWebhook {
     }
 
     fn envelope<'a>(&self, message: &'a ShopOutgoing) -> Envelope<'a> {
+        let topic = match (message.subject, self.0.options.unknown_outcome) {
+            (Subject::Cancellation, _) => Topic::Cancellation,
+            (_, UnknownOutcome::Lookup) => Topic::Findable,
+            (_, UnknownOutcome::Resend | UnknownOutcome::Hold) => Topic::Other,
+        };
+
         Envelope {
             message_id: &message.message_id,
             // An order can have several shipments, so the lookup asks for the message.
             reference: &message.message_id,
             payload: &message.payload,
-            is_cancellation: message.subject == Subject::Cancellation,
+            topic,
             verification: self.verification(message.subject),
             now: message.now,
             settled_at: message.settled_at,
@@ -60,7 +66,8 @@ impl ShopGateway for ShopWebhook {
     }
 
     async fn find(&self, message: &ShopOutgoing) -> Result<Option<Receipt>, Failure> {
-        self.0.lookup(&self.envelope(message)).await
+        let confirmation = self.0.lookup(&self.envelope(message)).await?;
+        Ok(confirmation.into_receipt())
     }
 
     async fn send(&self, message: &ShopOutgoing) -> Result<Receipt, Failure> {

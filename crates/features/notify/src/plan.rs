@@ -241,6 +241,7 @@ mod tests {
             detail: "Jana Novak has no street".to_owned(),
             unknown_since: None,
             destination_changed: false,
+            is_acknowledged: false,
             unmapped: None,
         })
     }

@@ -7,17 +7,24 @@ use connector::erp::{Gateway, MessageType, Outgoing, Verification};
 use connector::http::{Peer, response_timeout};
 
 use crate::connections::connection::Connection;
-use crate::connections::connection::outcome::{Failure, Receipt};
-use crate::connections::connectors::Gateways;
+use crate::connections::connection::outcome::{Confirmation, Failure, Receipt};
+use crate::connections::connectors::{self, Gateways};
 use crate::outbox::Leased;
 use crate::outbox::relay::deliver::Transport;
 use crate::outbox::relay::policy::DeliveryPolicy;
 
-pub(in crate::outbox::relay) struct ToErp(Box<dyn Gateway>);
+pub(in crate::outbox::relay) struct ToErp {
+    gateway: Box<dyn Gateway>,
+    /// Whether each delivered order is checked against its sale.
+    is_checked: bool,
+}
 
 impl ToErp {
     pub(super) fn open(gateways: &Gateways, connection: &Connection) -> Result<ToErp, Failure> {
-        gateways.open(connection).map(ToErp)
+        Ok(ToErp {
+            gateway: gateways.open(connection)?,
+            is_checked: connectors::reports_books(connection),
+        })
     }
 }
 
@@ -42,7 +49,7 @@ impl Transport for ToErp {
     }
 
     fn verification(&self, message: &Outgoing) -> Verification {
-        message.verification(&*self.0)
+        message.verification(&*self.gateway)
     }
 
     async fn lookup(
@@ -50,24 +57,38 @@ impl Transport for ToErp {
         message: &Outgoing,
         deadline: Instant,
     ) -> Result<Option<Receipt>, Failure> {
-        with_deadline(deadline, self.0.find(message)).await
+        with_deadline(deadline, self.gateway.find(message)).await
+    }
+
+    async fn confirm(
+        &self,
+        message: &Outgoing,
+        deadline: Instant,
+    ) -> Result<Confirmation, Failure> {
+        with_deadline(deadline, self.gateway.confirm(message)).await
+    }
+
+    /// A check makes the same request a moment later, and notices a missing sale itself.
+    fn tries_to_confirm(&self) -> bool {
+        let verification = self.gateway.verification(MessageType::OrderCreated);
+        verification == Verification::LookupAndWait && !self.is_checked
     }
 
     /// A webhook cannot look up a payment, refund or cancellation, but its lookup of their order
     /// shows that it is up. Odoo and Tryton are read before each write anyway.
     fn can_check_health(&self) -> bool {
-        self.0.verification(MessageType::OrderCreated) == Verification::LookupAndWait
+        self.gateway.verification(MessageType::OrderCreated) == Verification::LookupAndWait
     }
 
     async fn send(&self, message: &Outgoing, deadline: Instant) -> Result<Receipt, Failure> {
         // Only a webhook needs an operator. It sends a single request, so a late response can still
         // be read. Other gateways might start their next request after the deadline.
         if self.verification(message) == Verification::Manual {
-            return await_response(deadline, self.0.send(message))
+            return await_response(deadline, self.gateway.send(message))
                 .await
                 .unwrap_or_else(|_| Err(response_timeout(Peer::Erp)));
         }
-        with_deadline(deadline, self.0.send(message)).await
+        with_deadline(deadline, self.gateway.send(message)).await
     }
 
     async fn advance(
@@ -78,7 +99,7 @@ impl Transport for ToErp {
         if !message.message_type.is_export() {
             return Ok(None);
         }
-        with_deadline(deadline, self.0.advance(message)).await
+        with_deadline(deadline, self.gateway.advance(message)).await
     }
 }
 

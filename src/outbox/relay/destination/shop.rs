@@ -88,6 +88,8 @@ fn subject(kind: Kind) -> Subject {
 impl Transport for ToShop {
     type Message = ShopOutgoing;
 
+    const ACCEPTED: Receipt = ACCEPTED;
+
     fn read(leased: &Leased, policy: &DeliveryPolicy) -> Result<ShopOutgoing, Failure> {
         let payload = json::parse(leased.payload.as_bytes()).map_err(|_| unreadable())?;
         let subject = subject(leased.kind);
@@ -118,6 +120,11 @@ impl Transport for ToShop {
             found
         };
         Ok(found?.map(|_| ALREADY_ACCEPTED))
+    }
+
+    /// Only a shop with `--unknown-outcome lookup` leaves a message unconfirmed.
+    fn tries_to_confirm(&self) -> bool {
+        true
     }
 
     fn can_check_health(&self) -> bool {

@@ -136,8 +136,8 @@ on_either_database! {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_ERP_SETTLE", "0s")]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.ignore_keys();
-        erp.script(&[Step::AcceptThenCut, Step::NoRoute("404 page not found")]);
-        erp.script_lookups(&[Step::NoRoute("404 page not found")]);
+        erp.script(&[Step::AcceptThenCut, Step::Respond(404, "404 page not found")]);
+        erp.script_lookups(&[Step::Respond(404, "404 page not found")]);
         let (_, operation_id) = create(&shop, "1").await;
         relay.drain(&world).await;
         assert_eq!(outcomes(&operation(&shop, &operation_id).await), ["unknown", "unavailable", "already_there"]);
@@ -302,7 +302,8 @@ on_either_database! {
     async fn already_existing_order_counts_as_delivered(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
-        erp.script(&[Step::Status(409); 3]);
+        let with_number = Step::Respond(409, r#"{"erpReference":"SO-1"}"#);
+        erp.script(&[Step::Status(409), with_number, with_number]);
         erp.script_lookups(&[Step::Status(200)]);
         let (order_id, operation_id) = create(&shop, "1").await;
         let payment = json!({"orderId": order_id, "amount": 5, "currency": "EUR", "method": "card"});

@@ -31,11 +31,11 @@ const EVERYTHING: &[&str] = &[
 ];
 
 on_either_database! {
-    /// A firewall answers 403 to the second request; the first has been taken.
+    /// A gateway answers 400 to the second request; the first has been taken.
     async fn rejection_after_lost_response_needs_an_operator(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "resend");
-        erp.script(&[Step::AcceptThenCut, Step::Status(403)]);
+        erp.script(&[Step::AcceptThenCut, Step::Status(400)]);
         let (order_id, operation_id) = create(&shop, "1").await;
         relay.drain(&world).await;
         let ended = operation(&shop, &operation_id).await;
@@ -49,7 +49,7 @@ on_either_database! {
         let shop = shop_with(&world, &erp, "lookup");
         let (order_id, _) = create(&shop, "1").await;
         relay.drain(&world).await;
-        erp.script(&[Step::AcceptThenCut, Step::Status(404)]);
+        erp.script(&[Step::AcceptThenCut, Step::Status(422)]);
         let cancel = shop.post(&format!("/v1/orders/{order_id}/cancel"), "c", &json!({})).await.expect(200).json();
         relay.drain(&world).await;
         let operation_id = cancel["operationId"].as_str().expect("an id");

@@ -123,7 +123,13 @@ impl Ledger {
             key: request.header("idempotency-key").to_owned(),
         };
         if self.deduplication != Deduplication::Off && self.has_key(&document.key) {
-            return http_response(409, "", "");
+            // An order's duplicate can be proven by a lookup, and any other only by a number.
+            let body = if document.is_order() {
+                ""
+            } else {
+                DOCUMENT_BODY
+            };
+            return http_response(409, "", body);
         }
         if self.deduplication == Deduplication::KeyAndReference
             && document.is_order()

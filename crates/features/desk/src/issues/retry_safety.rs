@@ -55,6 +55,8 @@ impl RetrySafety {
             (_, Some(Verification::Resend | Verification::ResendState)) if is_unknown => {
                 RetrySafety::Deduplicated
             }
+            // The receiver may still have the message in a queue, where no lookup finds it.
+            _ if dead_letter.is_acknowledged => RetrySafety::CheckManually,
             _ if is_unknown => RetrySafety::LookupFirst,
             (Some(Outcome::Rejected), _) => RetrySafety::Rejected,
             _ => RetrySafety::Absent,
@@ -168,6 +170,7 @@ mod tests {
             detail: String::new(),
             unknown_since: in_doubt.then(Timestamp::default),
             destination_changed: false,
+            is_acknowledged: false,
             unmapped: None,
         }
     }
@@ -187,6 +190,24 @@ mod tests {
             ),
             RetrySafety::CheckManually
         );
+    }
+
+    #[test]
+    fn an_acknowledged_order_is_safe_to_retry_only_if_the_receiver_deduplicates() {
+        let order = Kind::Erp(MessageType::OrderCreated);
+        let dead_letter = DeadLetter {
+            is_acknowledged: true,
+            ..dead_letter(order, Outcome::Unknown, true)
+        };
+
+        for (how, safety) in [
+            (Verification::LookupAndWait, RetrySafety::CheckManually),
+            (Verification::Manual, RetrySafety::CheckManually),
+            (Verification::Resend, RetrySafety::Deduplicated),
+        ] {
+            let found = RetrySafety::of(&dead_letter, Status::Accepted, Some(how));
+            assert_eq!(found, safety, "{how:?}");
+        }
     }
 
     #[test]

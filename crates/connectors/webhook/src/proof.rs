@@ -1,0 +1,185 @@
+//! What a receiver's response proves. `docs/guides/webhooks.md` has the same table, under "What a
+//! response proves".
+//!
+//! A receiver may sit behind a gateway or a workflow tool that responds in its place. So only the
+//! status decides, and never the words, and whatever could follow a commit proves nothing.
+
+use connector::Failure;
+use connector::http::{Peer, Response, retry_after};
+use connector::outcome::shortened;
+use model::json::{self, Json};
+use model::time::Timestamp;
+
+use crate::UNAUTHORIZED_HINT;
+use crate::words::words;
+
+/// What the response to a message proves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Proof {
+    /// The message was taken. Only an `erpReference` shows that it was also stored.
+    Acknowledged,
+    /// The receiver has the message already, or has met a lock. An `erpReference` shows the first.
+    Conflict,
+    /// Nothing happened, because the receiver will not have this message.
+    Rejected,
+    /// Nothing happened, because the signature was not accepted.
+    Unauthorized,
+    /// Nothing happened, because the receiver cannot work now.
+    Busy,
+    /// Nothing happened. The cause may be this message, or the route to the receiver.
+    TurnedAway,
+    /// The message may or may not have had its effect.
+    Nothing,
+}
+
+impl Proof {
+    /// The table. The first row that fits decides.
+    #[expect(clippy::match_same_arms, reason = "each row has a reason of its own")]
+    pub(crate) fn of(response: &Response) -> Proof {
+        match response.status {
+            // A login form or a maintenance notice has responded in the receiver's place.
+            200..=299 if response.is_html() => Proof::Nothing,
+            200..=299 => Proof::Acknowledged,
+
+            // A script may store the order, and then redirect to its result. Some frameworks use
+            // even 307 for that.
+            300..=399 => Proof::Nothing,
+
+            401 => Proof::Unauthorized,
+
+            // Some gateways report their timeout like this, while the receiver keeps working.
+            408 | 499 => Proof::Nothing,
+            503 if response.may_have_reached_upstream() => Proof::Nothing,
+
+            // 407 and 421 concern the route, such as a CDN's certificate (RFC 9110, sections 15.5.8
+            // and 15.5.20).
+            407 | 421 | 425 | 429 | 503 => Proof::Busy,
+
+            // A workflow that is switched off, a quota and a firewall all look like a rejection.
+            403..=405 => Proof::TurnedAway,
+            400..=499 if response.is_html() => Proof::TurnedAway,
+
+            409 => Proof::Conflict,
+            400..=499 => Proof::Rejected,
+
+            _ => Proof::Nothing,
+        }
+    }
+}
+
+/// The failure of a request whose response is not the success that its caller has hoped for.
+pub(crate) fn classify(peer: Peer, response: &Response, now: Timestamp) -> Failure {
+    let detail = describe(peer, response);
+    let retry_after = retry_after(&response.headers, now);
+
+    match Proof::of(response) {
+        Proof::Rejected | Proof::Conflict => Failure::Rejected(detail),
+        Proof::Unauthorized => {
+            Failure::Unauthorized(format!("{detail}; check {UNAUTHORIZED_HINT}"))
+        }
+        Proof::Busy => Failure::Unavailable {
+            detail,
+            retry_after,
+        },
+        Proof::TurnedAway => Failure::TurnedAway {
+            detail,
+            retry_after,
+        },
+        Proof::Acknowledged | Proof::Nothing => Failure::Unknown(detail),
+    }
+}
+
+/// The response for operators, such as "the ERP returned 422: There is no product MUG."
+pub(crate) fn describe(peer: Peer, response: &Response) -> String {
+    let status = response.status;
+
+    let remark = match status {
+        300..=399 => ", and redirects are not followed",
+        503 if response.may_have_reached_upstream() => {
+            ", possibly from a proxy that had forwarded the request"
+        }
+        _ if response.is_html() => {
+            " with an HTML page, probably from a login, a maintenance notice or a firewall"
+        }
+        _ => "",
+    };
+
+    match words(response) {
+        Some(words) => format!("{peer} returned {status}{remark}: {}", shortened(&words)),
+        None => format!("{peer} returned {status}{remark}"),
+    }
+}
+
+/// The response's `erpReference`, which may be a text or a number.
+pub(crate) fn erp_reference(response: &Response) -> Option<String> {
+    let body = json::parse(response.body.as_bytes()).ok()?;
+    let reference = match body.get("erpReference")? {
+        Json::Text(text) => text.clone(),
+        number @ Json::Number(_) => number.to_string(),
+        _ => return None,
+    };
+
+    let has_valid_length = (1..=255).contains(&reference.chars().count());
+    has_valid_length.then_some(reference)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Proof::{Acknowledged, Busy, Conflict, Nothing, Rejected, TurnedAway, Unauthorized};
+    use super::*;
+
+    fn response(status: u16, body: &str) -> Response {
+        Response {
+            status,
+            body: body.to_owned(),
+            ..Response::default()
+        }
+    }
+
+    #[test]
+    fn the_status_decides_and_the_words_do_not() {
+        let table: [(&[u16], Proof, Proof); 8] = [
+            // The statuses, what they prove, and what they prove with an HTML page.
+            (&[200, 201, 202, 204], Acknowledged, Nothing),
+            (&[409], Conflict, TurnedAway),
+            (&[400, 410, 413, 422], Rejected, TurnedAway),
+            (&[401], Unauthorized, Unauthorized),
+            (&[407, 421, 425, 429, 503], Busy, Busy),
+            (&[403, 404, 405], TurnedAway, TurnedAway),
+            (&[301, 302, 303, 307, 308], Nothing, Nothing),
+            (&[408, 499, 500, 502, 504, 524], Nothing, Nothing),
+        ];
+        let bodies = [
+            "",
+            r#"{"message": "Not Found"}"#,
+            r#"{"message": "There is no product MUG."}"#,
+        ];
+
+        for (statuses, proof, proof_with_page) in table {
+            for &status in statuses {
+                for body in bodies {
+                    assert_eq!(Proof::of(&response(status, body)), proof, "{status} {body}");
+                }
+
+                let page = response(status, "<html>Log in</html>");
+                assert_eq!(Proof::of(&page), proof_with_page, "{status}");
+            }
+        }
+
+        assert_eq!(Proof::of(&response(503, "Backend fetch failed")), Nothing);
+    }
+
+    #[test]
+    fn an_erp_reference_is_a_text_or_a_number() {
+        for (body, expected) in [
+            (r#"{"erpReference": "SO-1"}"#, Some("SO-1")),
+            (r#"{"erpReference": 4700}"#, Some("4700")),
+            (r#"{"erpReference": ""}"#, None),
+            (r#"{"erpReference": null}"#, None),
+            ("SO-1", None),
+        ] {
+            let found = erp_reference(&response(200, body));
+            assert_eq!(found.as_deref(), expected, "{body}");
+        }
+    }
+}

@@ -1,0 +1,5 @@
+DO $$ BEGIN
+    DROP INDEX outbox_unconfirmed;
+    ALTER TABLE outbox DROP COLUMN acknowledged_at;
+    ALTER TABLE connections DROP COLUMN has_confirmed;
+END $$;
