@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::dns::{self, Dns};
 use crate::edits::EditingShop;
-use crate::erp::{Erp, Promise};
+use crate::erp::{Erp, Promise, Responses};
 use crate::network;
 use crate::scenarios::{Place, Scenario, Topology, With};
 use crate::volume::Volume;
@@ -32,7 +32,7 @@ pub const TENANT: &str = "acme";
 /// The channel whose shop is notified of shipments.
 pub const CHANNEL: &str = "web";
 const CLIENT: &str = "shop";
-const SCOPES: &str = "orders:write,orders:read,payments:write,payments:read,stock:write,stock:read,operations:read,shipments:write";
+const SCOPES: &str = "orders:write,orders:read,payments:write,payments:read,stock:write,stock:read,operations:read,operations:manage,shipments:write";
 const SECRET: (&str, &str) = ("ORDERS_SECRET_HOOK", samples::SECRET);
 
 /// Short timeouts in production's proportions: a request to the ERP ends before its lease, and the
@@ -116,7 +116,11 @@ impl Environment {
             .tempdir()
             .expect("a directory for the run");
         let mut place = Storage::make(topology, home.path());
-        let erp = Erp::start(home.path(), promise);
+        let responses = match scenario.wrong_responses {
+            Some(_) => Responses::Wrong,
+            None => Responses::Right,
+        };
+        let erp = Erp::start(home.path(), promise, responses);
         let erp_proxy = network::proxy(seed, "erp", vec![erp.address()], scenario.erp_faults);
         let editing_erp = SampleReceiver::start(Sample::Erp);
         let editing_erp_proxy = network::proxy(
@@ -348,6 +352,9 @@ impl Service {
         };
         if topology.with == With::RelayApart && matches!(task, Task::Serve) {
             set("ORDERS_RELAY", "off".to_owned());
+        }
+        if topology.with == With::ShortSettleWindow {
+            set("ORDERS_ERP_SETTLE", "2s".to_owned());
         }
         if topology.with == With::SmallPool {
             set("ORDERS_POOL_SIZE", "2".to_owned());

@@ -8,17 +8,31 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use clap::ValueEnum;
 use support::erp::{Deduplication, Document, FakeErp, read_journal};
 use support::ports::free_port;
 use support::wait::until;
 
+use crate::wrong_responses;
+
 /// What the ERP guarantees, which decides what the relay does after a lost response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Promise {
     /// It supports lookups, but ignores keys: a repeated message creates a second document.
     Lookup,
     /// It deduplicates by idempotency key.
     Resend,
+    /// Nothing: it ignores keys, and the relay does not rely on its lookups.
+    Hold,
+}
+
+/// How the ERP responds to messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Responses {
+    /// As the guide says.
+    Right,
+    /// At first as [`wrong_responses::script`] says.
+    Wrong,
 }
 
 impl Promise {
@@ -27,6 +41,7 @@ impl Promise {
         match self {
             Promise::Lookup => "lookup",
             Promise::Resend => "resend",
+            Promise::Hold => "hold",
         }
     }
 }
@@ -36,19 +51,21 @@ pub struct Erp {
     address: SocketAddr,
     file: PathBuf,
     promise: Promise,
+    responses: Responses,
     process: Child,
 }
 
 impl Erp {
     /// Starts an ERP whose journal is in `home`.
-    pub fn start(home: &Path, promise: Promise) -> Self {
+    pub fn start(home: &Path, promise: Promise, responses: Responses) -> Self {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
         let file = home.join("erp");
-        let process = spawn(address, &file, promise);
+        let process = spawn(address, &file, promise, responses);
         Self {
             address,
             file,
             promise,
+            responses,
             process,
         }
     }
@@ -71,7 +88,7 @@ impl Erp {
 
     /// Restarts it from its journal.
     pub fn start_again(&mut self) {
-        self.process = spawn(self.address, &self.file, self.promise);
+        self.process = spawn(self.address, &self.file, self.promise, self.responses);
     }
 
     /// How many orders it has created for each reference.
@@ -111,12 +128,16 @@ impl Drop for Erp {
     }
 }
 
-fn spawn(address: SocketAddr, file: &Path, promise: Promise) -> Child {
+fn spawn(address: SocketAddr, file: &Path, promise: Promise, responses: Responses) -> Child {
     let child = Command::new(std::env::current_exe().expect("the executable has a path"))
         .arg("erp")
         .arg(address.port().to_string())
         .arg(file)
         .arg(promise.word())
+        .arg(match responses {
+            Responses::Right => "right",
+            Responses::Wrong => "wrong",
+        })
         .stdin(Stdio::null())
         .spawn()
         .expect("the executable can be started again");
@@ -127,14 +148,18 @@ fn spawn(address: SocketAddr, file: &Path, promise: Promise) -> Child {
 }
 
 /// The main function of the ERP's process.
-pub fn serve(port: u16, journal: &Path, promise: Promise) -> ! {
+pub fn serve(port: u16, journal: &Path, promise: Promise, responses: Responses) -> ! {
     // Never by reference, which would hide from the audit an order that was sent under two keys.
     let deduplication = if promise == Promise::Resend {
         Deduplication::Key
     } else {
         Deduplication::Off
     };
-    let _erp = FakeErp::persistent(port, journal, deduplication);
+    let erp = FakeErp::persistent(port, journal, deduplication);
+    if responses == Responses::Wrong {
+        erp.script(&wrong_responses::script());
+    }
+
     loop {
         thread::park();
     }

@@ -29,8 +29,9 @@ mod scenarios;
 mod seeded;
 mod shop;
 mod volume;
+mod wrong_responses;
 
-use erp::Promise;
+use erp::{Promise, Responses};
 use report::{Report, RunInfo};
 use run::Scale;
 use scenarios::{SCENARIOS, Scenario};
@@ -73,8 +74,10 @@ enum Task {
         port: u16,
         /// Its journal.
         file: PathBuf,
-        /// What it guarantees: `lookup` or `resend`.
-        promise: String,
+        /// What it guarantees.
+        promise: Promise,
+        /// How it responds.
+        responses: Responses,
     },
 }
 
@@ -84,14 +87,10 @@ fn main() -> ExitCode {
         port,
         file,
         promise,
+        responses,
     }) = arguments.task
     {
-        let promise = if promise == Promise::Resend.word() {
-            Promise::Resend
-        } else {
-            Promise::Lookup
-        };
-        erp::serve(port, &file, promise);
+        erp::serve(port, &file, promise, responses);
     }
     if !arguments.guarded {
         return guard::run_guarded();

@@ -96,6 +96,7 @@ fn run_and_audit(scenario: &Scenario, topology: &Topology, seed: u64, scale: Sca
     } else {
         Promise::Resend
     };
+    let promise = scenario.wrong_responses.unwrap_or(promise);
     let mut env = Environment::set(scenario, topology, seed, promise);
     let progress = Arc::new(Progress::default());
     let shop = Shop::new(

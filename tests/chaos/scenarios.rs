@@ -4,10 +4,12 @@ use crate::contention;
 use crate::disruptions::Disruption;
 use crate::dns::Dns;
 use crate::environment::{Environment, library};
+use crate::erp::Promise;
 use crate::greedy;
 use crate::network::ALL;
 use crate::shop::Shop;
 use crate::volume::Volume;
+use crate::wrong_responses;
 use support::cluster::find_programs;
 use support::lossy_proxy::NetworkFault;
 use support::needs;
@@ -24,6 +26,8 @@ pub struct Scenario {
     pub client_faults: &'static [NetworkFault],
     /// The network faults between the service and the ERP.
     pub erp_faults: &'static [NetworkFault],
+    /// If set, the ERP responds wrongly, and its connection has this `--unknown-outcome`.
+    pub wrong_responses: Option<Promise>,
     /// Applied in rotation to the processes and the database, while the workload runs.
     pub disruptions: &'static [Disruption],
     /// The number of disruptions in a run.
@@ -39,7 +43,8 @@ pub struct Scenario {
 pub enum Workload {
     /// A shop that sends orders with this many workers.
     Orders(usize),
-    /// A contention scenario. It takes the scale in percent, and returns the violations.
+    /// A scenario with requests of its own, such as contention. It takes the scale in percent, and
+    /// returns the violations.
     Contention(fn(&Environment, &Shop, usize) -> Vec<String>),
     /// A tenant that overloads the service. It returns figures for the report, and the violations.
     Greedy(fn(&Environment, &Shop, usize) -> (String, Vec<String>)),
@@ -71,6 +76,8 @@ pub enum With {
     SmallPool,
     /// The ERP is addressed by hostname.
     Dns,
+    /// The settle window is short, which is safe where no request is late.
+    ShortSettleWindow,
 }
 
 /// Where the database is.
@@ -171,6 +178,7 @@ pub const BASELINE: Scenario = Scenario {
     topologies: BOTH,
     client_faults: &[],
     erp_faults: &[],
+    wrong_responses: None,
     disruptions: &[],
     max_disruptions: 6,
     workload: Workload::Orders(12),
@@ -220,6 +228,19 @@ const fn contention(
     }
 }
 
+const fn misleading_erp(name: &'static str, about: &'static str, promise: Promise) -> Scenario {
+    const TOPOLOGIES: &[Topology] = &[Topology {
+        with: With::ShortSettleWindow,
+        ..SQLITE
+    }];
+
+    Scenario {
+        wrong_responses: Some(promise),
+        short: true,
+        ..contention(name, about, TOPOLOGIES, wrong_responses::trade)
+    }
+}
+
 /// All scenarios.
 pub const SCENARIOS: &[Scenario] = &[
     wire(
@@ -260,6 +281,16 @@ pub const SCENARIOS: &[Scenario] = &[
             &[],
         )
     },
+    misleading_erp(
+        "wrong-responses-lookup",
+        "ERP responds wrongly, with lookups",
+        Promise::Lookup,
+    ),
+    misleading_erp(
+        "wrong-responses-hold",
+        "ERP responds wrongly, with hold",
+        Promise::Hold,
+    ),
     disruptions("erp-killed", "ERP killed", BOTH, &[Disruption::KillErp]),
     Scenario {
         erp_faults: ERP_FAULTS,
