@@ -144,12 +144,16 @@ fn a_wrong_answer_opens_no_session_and_is_logged_with_its_cause() {
 
         let mut refusals = Vec::new();
         let no_address = "has no access, and no verified address";
+        let not_ours = "is not our client";
         for (changes, cause) in [
             (json!({"nonce": "of another sign-in"}), "Invalid nonce"),
             (json!({"nonce": null}), "Invalid nonce"),
             (json!({"iss": "https://evil.example"}), "Invalid issuer"),
             (json!({"aud": "other"}), "Invalid audiences"),
-            (json!({"aud": [CLIENT_ID, "other"]}), "Invalid audiences"),
+            (json!({"aud": [CLIENT_ID, "other"]}), not_ours),
+            (json!({"aud": [CLIENT_ID, "other"], "azp": "other"}), not_ours),
+            (json!({"aud": ["other", "project"], "azp": CLIENT_ID}), "Invalid audiences"),
+            (json!({"email_verified": "false"}), no_address),
             (json!({"exp": 1}), "Expired"),
             (json!({"email_verified": false}), no_address),
             (json!({"email_verified": null}), no_address),
@@ -298,6 +302,25 @@ on_both_databases! {
         assert_eq!((status(&browser, &of_key).await, status(&browser, &of_person).await), (303, 303));
         other.sign_in("", &json!({})).await.expect(403);
     }
+}
+
+#[test]
+fn common_deviations_of_providers_are_accepted() {
+    prove(Dialect::Sqlite, |world| async move {
+        let fixture = Fixture::new(&world);
+        world.restart(&fixture.settings()).await;
+        fixture.person(ADD_ANNA).expect("she is new");
+
+        // The address counts only for the first sign-in, so its case comes first.
+        for changes in [
+            json!({"email_verified": "true"}),
+            json!({"updated_at": "2026-12-24T18:00:00.000Z"}),
+            json!({"aud": [CLIENT_ID, "project"], "azp": CLIENT_ID}),
+        ] {
+            let response = fixture.sign_in("", &changes).await;
+            assert!(cookie(&response, "desk").is_some(), "{changes}");
+        }
+    });
 }
 
 #[test]

@@ -10,7 +10,7 @@ use connector::Failure;
 use connector::http::{self, Peer};
 use futures_util::future::LocalBoxFuture;
 use openidconnect::core::{
-    CoreAuthenticationFlow, CoreClient, CoreProviderMetadata, CoreUserInfoClaims,
+    CoreAuthenticationFlow, CoreClient, CoreIdTokenClaims, CoreProviderMetadata, CoreUserInfoClaims,
 };
 use openidconnect::http::StatusCode;
 use openidconnect::{
@@ -140,10 +140,14 @@ impl Provider {
             let cause = "the response has no ID token".to_owned();
             return Err(ProviderError::Rejected(cause));
         };
-        let verifier = client.id_token_verifier();
+        // The library checks that our client is among the audiences. We judge the others.
+        let verifier = client
+            .id_token_verifier()
+            .set_other_audience_verifier_fn(|_| true);
         let claims = id_token
             .claims(&verifier, &Nonce::new(challenge.nonce.clone()))
             .map_err(|error| rejected(&error))?;
+        self.require_issued_to_us(claims)?;
 
         // The standard lets a provider keep the address out of the ID token. If the token is silent
         // and the second question fails, a person who is known by subject still gets in.
@@ -163,6 +167,25 @@ impl Provider {
             subject: claims.subject().as_str().to_owned(),
             verified_email,
         })
+    }
+
+    /// Some providers, such as Zitadel, name their project as a further audience. Such a token
+    /// counts only if its authorised party, `azp`, is our client (OpenID Connect Core 1.0, section
+    /// 3.1.3.7).
+    fn require_issued_to_us(&self, claims: &CoreIdTokenClaims) -> Result<(), ProviderError> {
+        let has_further_audience = claims
+            .audiences()
+            .iter()
+            .any(|audience| audience.as_str() != self.client_id);
+        let is_issued_to_us = claims
+            .authorized_party()
+            .is_some_and(|party| party.as_str() == self.client_id);
+
+        if has_further_audience && !is_issued_to_us {
+            let cause = "the ID token has a further audience, and its 'azp' is not our client";
+            return Err(ProviderError::Rejected(cause.to_owned()));
+        }
+        Ok(())
     }
 
     /// Fetches the provider's endpoints and keys, and checks that it calls itself by our issuer.
