@@ -230,14 +230,27 @@ pub fn of_identity(db: &mut Db, identity: &Identity) -> Result<Vec<Person>, DbEr
     Ok(found)
 }
 
-/// Binds a person to the subject of their first sign-in. Returns `false` if the person was
-/// meanwhile removed, or bound to another subject.
-pub fn bind(db: &mut Db, person: &Person, subject: &str) -> Result<bool, DbError> {
-    let is_free_or_same = people::subject.is_null().or(people::subject.eq(subject));
-    let bound = on_db!(db, conn => diesel::update(people::table
-        .filter(people::key_hash.eq(&person.key_hash))
-        .filter(is_free_or_same))
-        .set(people::subject.eq(subject))
-        .execute(conn))?;
-    Ok(bound > 0)
+/// Binds every grant that awaits this identity's address to its subject, and returns the identity's
+/// access like [`of_identity`].
+///
+/// The first sign-in binds the grants of all tenants, whichever tenant the person then chooses.
+/// Otherwise the next owner of the address would inherit the tenants that were never visited.
+pub fn bind(db: &mut Db, identity: &Identity) -> Result<Vec<Person>, DbError> {
+    for person in of_identity(db, identity)? {
+        if person.subject.is_some() {
+            continue;
+        }
+
+        // Another subject may have been first meanwhile.
+        let unbound = people::table
+            .filter(people::key_hash.eq(&person.key_hash))
+            .filter(people::subject.is_null());
+        on_db!(&mut *db, conn => diesel::update(unbound)
+            .set(people::subject.eq(&identity.subject))
+            .execute(conn))?;
+    }
+
+    let mut people = of_identity(db, identity)?;
+    people.retain(|person| person.subject.is_some());
+    Ok(people)
 }

@@ -281,6 +281,22 @@ on_both_databases! {
         ]);
     }
 
+    async fn the_first_sign_in_binds_the_address_in_every_tenant(world: World) {
+        let fixture = Fixture::new(&world);
+        world.restart(&fixture.settings()).await;
+        world.caller("globex", "shop", SCOPES);
+        fixture.person(ADD_ANNA).expect("she is new");
+        fixture.person(&ADD_ANNA.replace("acme", "globex")).expect("she is new there");
+
+        session(fixture.sign_in("tenant=acme", &json!({})).await);
+
+        // Anna has left, and a colleague has her address.
+        for query in ["", "tenant=acme", "tenant=globex"] {
+            fixture.sign_in(query, &json!({"sub": "2002"})).await.expect(403);
+        }
+        session(fixture.sign_in("tenant=globex", &json!({})).await);
+    }
+
     async fn a_session_ends_with_its_way_of_signing_in(world: World) {
         let fixture = Fixture::new(&world);
         fixture.person(ADD_ANNA).expect("she is new");

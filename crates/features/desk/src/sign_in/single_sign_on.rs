@@ -12,6 +12,7 @@ use order_service::access::api_key::person::{self, Identity, Person};
 use order_service::api::AppState;
 use order_service::api::http::prefix;
 use order_service::api::http::trace_id::TraceId;
+use order_service::db::DbError;
 use order_service::id::TenantId;
 use order_service::problem::{Code, Problem};
 use serde::{Deserialize, Serialize};
@@ -116,11 +117,7 @@ async fn admit(
         .await?;
 
     let trace_id = TraceId::of(request);
-    let asked = identity.clone();
-    let mut people = state
-        .pools
-        .reads
-        .run(move |db| person::of_identity(db, &asked))
+    let mut people = recognise(state, &identity)
         .await
         .map_err(|error| error.problem(trace_id.as_str()))?;
     if !pending.tenant.is_empty() {
@@ -133,15 +130,10 @@ async fn admit(
         several => return Ok(choice_of_tenant(state, &pending.back, several)),
     };
 
-    let tenant_id = person.tenant_id.clone();
-    let subject = identity.subject.clone();
     let who = state
-        .write(&tenant_id, move |db, _| {
-            if !person::bind(db, &person, &subject)? {
-                return Ok(None);
-            }
-            api_key::find_valid(db, &person.key_hash)
-        })
+        .pools
+        .reads
+        .run(move |db| api_key::find_valid(db, &person.key_hash))
         .await
         .map_err(|error| error.problem(trace_id.as_str()))?;
     let Some(who) = who else {
@@ -151,6 +143,25 @@ async fn admit(
     let detail = format!("subject {} of {}", identity.subject, identity.issuer);
     let token = open_session(request, state, &who, Method::SingleSignOn, detail).await?;
     Ok(welcome(request, &pending.back, &token))
+}
+
+/// The access of an identity, with one person for each tenant. Only a first sign-in writes.
+async fn recognise(state: &AppState, identity: &Identity) -> Result<Vec<Person>, DbError> {
+    let asked = identity.clone();
+    let people = state
+        .pools
+        .reads
+        .run(move |db| person::of_identity(db, &asked))
+        .await?;
+
+    let Some(unbound) = people.iter().find(|person| person.subject.is_none()) else {
+        return Ok(people);
+    };
+    let identity = identity.clone();
+    state
+        .service
+        .write(&unbound.tenant_id, move |db| person::bind(db, &identity))
+        .await
 }
 
 /// A page with a link for each tenant. The link signs in again, which the provider does without a
