@@ -385,16 +385,22 @@ impl Cookie {
 pub fn desk_path(path: &str) -> &str {
     let rest = path.strip_prefix("/desk");
     let is_inside = rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '?']));
-    if is_inside
-        && path.len() <= MAX_BACK
-        && path
-            .bytes()
-            .all(|byte| byte.is_ascii_graphic() && byte != b'\\')
-    {
+    let is_plain = path
+        .bytes()
+        .all(|byte| byte.is_ascii_graphic() && byte != b'\\');
+
+    if is_inside && is_plain && path.len() <= MAX_BACK && !climbs_up(path) {
         path
     } else {
         "/desk"
     }
+}
+
+/// Whether the path has the segment `..`, which a browser also recognises in `%2e%2e`.
+fn climbs_up(path_and_query: &str) -> bool {
+    let path = path_and_query.split(['?', '#']).next().unwrap_or_default();
+    let path = path.to_ascii_lowercase().replace("%2e", ".");
+    path.split('/').any(|segment| segment == "..")
 }
 
 /// A 303 redirect.
@@ -551,7 +557,7 @@ mod tests {
 
     #[test]
     fn redirects_stay_within_the_desk() {
-        for path in ["/desk", "/desk/issues?cause=a%20b", "/desk?done=retry"] {
+        for path in ["/desk", "/desk/issues?cause=a%20b", "/desk?done=retry", "/desk/orders?q=/../"] {
             assert_eq!(desk_path(path), path);
         }
         for path in [
@@ -561,6 +567,10 @@ mod tests {
             "/desktop",
             "/desk\r\nx: y",
             "/desk/\\evil",
+            "/desk/../other",
+            "/desk/orders/%2E%2e/.%2e/other",
+            "/desk/..?q=1",
+            "/desk/..#top",
         ] {
             assert_eq!(desk_path(path), "/desk", "{path:?}");
         }
