@@ -102,6 +102,21 @@ async fn status(browser: &Caller, cookie: &str) -> u16 {
 }
 
 on_either_database! {
+    async fn a_second_sign_in_ends_the_browsers_first_session(world: World) {
+        let (browser, first) = signed_in(&world, VIEW_SCOPES).await;
+        let (_, of_other_browser) = signed_in(&world, VIEW_SCOPES).await;
+        let colleague = world.caller(TENANT, "ben", VIEW_SCOPES);
+
+        let mistyped = [("key", "osk_mistyped")];
+        desk_request(&browser, Method::POST, "/desk/sign-in", &first, &mistyped).await.expect(403);
+        assert_eq!(status(&browser, &first).await, 200, "a failed sign-in ends nothing");
+
+        let form = [("key", colleague.api_key().expect("it was just made"))];
+        desk_request(&browser, Method::POST, "/desk/sign-in", &first, &form).await.expect(303);
+        assert_eq!(status(&browser, &first).await, 303);
+        assert_eq!(status(&browser, &of_other_browser).await, 200);
+    }
+
     async fn a_session_ends_on_expiry_sign_out_or_key_revocation(world: World) {
         let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
         assert_eq!(status(&browser, &cookie).await, 200);

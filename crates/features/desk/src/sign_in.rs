@@ -172,8 +172,14 @@ async fn open_session(
     require_view_scopes(who)?;
     state.sign_ins.check(who)?;
 
-    let owner = who.clone();
+    // The new cookie replaces the browser's old one, whose session nobody could end afterwards.
     let trace_id = TraceId::of(request);
+    if let Some(old_token) = SESSION.read(request) {
+        let closed = close(state, old_token).await;
+        closed.map_err(|error| error.problem(trace_id.as_str()))?;
+    }
+
+    let owner = who.clone();
     let token = state.write(&who.tenant_id, move |db, tenant_id| {
         let event = Event {
             tenant_id,
