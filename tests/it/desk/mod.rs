@@ -117,6 +117,17 @@ on_either_database! {
         assert_eq!(status(&browser, &of_other_browser).await, 200);
     }
 
+    async fn another_site_cannot_start_an_export(world: World) {
+        let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
+
+        for (site, expected, new_entries) in [("cross-site", 403, 0), ("same-site", 403, 0), ("none", 200, 1), ("same-origin", 200, 1)] {
+            let before = world.count("audit_log");
+            let request = browser.request(Method::GET, "/desk/orders.csv").header("Cookie", &cookie).header("Sec-Fetch-Site", site);
+            send(request).await.expect(expected);
+            assert_eq!(world.count("audit_log") - before, new_entries, "{site}");
+        }
+    }
+
     async fn a_session_ends_on_expiry_sign_out_or_key_revocation(world: World) {
         let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
         assert_eq!(status(&browser, &cookie).await, 200);

@@ -133,6 +133,9 @@ pub async fn record_export(
     file: &'static str,
     filters: &[&str],
 ) -> Result<(), Problem> {
+    // The entry is permanent, so no other site may cause one in the operator's name.
+    crate::request::refuse_link_from_other_site(&context.request)?;
+
     let who = context.who.client_id.clone();
     let detail = describe_filters(context, filters);
     let trace_id = context.trace_id();

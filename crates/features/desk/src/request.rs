@@ -309,6 +309,22 @@ fn require_same_origin(request: &HttpRequest) -> Result<(), Problem> {
     }
 }
 
+/// Refuses a `GET` that another site has caused. A typed address and a bookmark pass, and so does
+/// a client that is no browser.
+pub fn refuse_link_from_other_site(request: &HttpRequest) -> Result<(), Problem> {
+    let Some(site) = request.headers().get("sec-fetch-site") else {
+        return Ok(());
+    };
+    if site == "same-origin" || site == "none" {
+        return Ok(());
+    }
+
+    Err(Problem::new(
+        Code::Forbidden,
+        "A link on another site cannot start an export. Open the desk, and start it there.",
+    ))
+}
+
 /// The host that the browser requested. Unlike the peer address, it is meaningful behind a proxy.
 pub fn host(request: &HttpRequest) -> Option<&str> {
     let header = request
