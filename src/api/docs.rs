@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
-use actix_web::http::header::ContentEncoding;
+use actix_web::http::header::{CONTENT_SECURITY_POLICY, ContentEncoding};
 use actix_web::web::{Bytes, Data, Redirect};
 use actix_web::{HttpResponse, web};
 
@@ -45,7 +45,10 @@ async fn swagger_file(name: web::Path<String>) -> Result<HttpResponse, ApiError>
         Cow::Borrowed(bytes) => Bytes::from_static(bytes),
         Cow::Owned(bytes) => Bytes::from(bytes),
     };
+
+    // Swagger UI holds an API key, so another site must not frame it and trick its user into a click.
     let mut response = HttpResponse::Ok();
+    response.insert_header((CONTENT_SECURITY_POLICY, "frame-ancestors 'none'"));
     if file.gzpipped {
         response.insert_header(ContentEncoding::Gzip);
     }

@@ -283,7 +283,9 @@ fn swagger_ui_is_served_with_all_its_assets() {
             anonymous.get("/").await.expect(307).header("location"),
             Some("/docs/")
         );
-        let page = anonymous.get("/docs/").await.expect(200).text();
+        let page = anonymous.get("/docs/").await.expect(200);
+        assert_eq!(page.header("content-security-policy"), Some("frame-ancestors 'none'"));
+        let page = page.text();
         let parts = page.split('"').filter(|part| part.starts_with("./"));
         let mut found = 0;
         for part in parts {
