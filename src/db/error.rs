@@ -153,6 +153,12 @@ pub enum OpenError {
     /// A restore moved the SQLite file away, and was interrupted before the backup replaced it.
     #[error("DATABASE_URL: a restore of {0:?} was interrupted; run 'order-service restore' again")]
     IncompleteRestore(PathBuf),
+    /// The SQLite file is itself a mount point.
+    #[error(
+        "DATABASE_URL: {0:?} is a mounted file; mount its directory instead, because SQLite keeps the newest orders \
+         in a second file beside it, which would be lost with the container"
+    )]
+    MountedFile(PathBuf),
     /// Another process serves this SQLite file.
     #[error(
         "DATABASE_URL: another process serves {0:?}; SQLite allows one serving process, PostgreSQL any number"

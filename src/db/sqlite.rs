@@ -90,6 +90,8 @@ pub(super) fn require_directory(url: &DatabaseUrl) -> Result<(), OpenError> {
 
 /// Takes the lock that allows one serving process per database, until the result is dropped.
 pub(super) fn lock_for_serving(path: &Path) -> Result<File, OpenError> {
+    refuse_mounted_file(path)?;
+
     let lock = with_suffix(&resolve_symlinks(path), ".serving");
     let file = File::create(&lock).map_err(|error| OpenError::Lock(lock.clone(), error))?;
     match file.try_lock() {
@@ -97,6 +99,37 @@ pub(super) fn lock_for_serving(path: &Path) -> Result<File, OpenError> {
         Err(TryLockError::WouldBlock) => Err(OpenError::AlreadyServed(path.to_owned())),
         Err(TryLockError::Error(error)) => Err(OpenError::Lock(lock, error)),
     }
+}
+
+/// Refuses a database file that is itself a mount point, as after `docker run -v ./orders.db:…`.
+///
+/// The newest commits are in the WAL beside the file. That WAL would stay inside the container, and
+/// be gone with it.
+fn refuse_mounted_file(path: &Path) -> Result<(), OpenError> {
+    // A missing file is no mount point, and only Linux has this list.
+    let (Ok(file), Ok(mounts)) = (fs::canonicalize(path), fs::read("/proc/self/mountinfo")) else {
+        return Ok(());
+    };
+
+    if is_mount_point(&file, &String::from_utf8_lossy(&mounts)) {
+        return Err(OpenError::MountedFile(file));
+    }
+    Ok(())
+}
+
+/// `mountinfo` has a line for each mount, whose fifth field is the mount point with four characters
+/// escaped in octal (`proc_pid_mountinfo(5)`).
+fn is_mount_point(file: &Path, mountinfo: &str) -> bool {
+    let escaped = file
+        .to_string_lossy()
+        .replace('\\', r"\134")
+        .replace(' ', r"\040")
+        .replace('\t', r"\011")
+        .replace('\n', r"\012");
+
+    mountinfo
+        .lines()
+        .any(|mount| mount.split(' ').nth(4) == Some(escaped.as_str()))
 }
 
 /// Whether SQLite would open one of the database's files read-only. All later connections of the
@@ -211,6 +244,23 @@ mod tests {
         ));
         drop(lock);
         assert!(lock_for_serving(&link).is_ok());
+    }
+
+    #[test]
+    fn only_a_file_that_is_itself_mounted_is_a_mount_point() {
+        let mountinfo = r"29 1 0:25 / / rw,relatime - overlay overlay rw
+35 29 254:0 /srv/shop /data rw,relatime - ext4 /dev/vda rw
+36 29 254:0 /srv/orders.db /app/orders.db rw,relatime - ext4 /dev/vda rw
+37 29 254:0 /srv/other.db /my\040shop/orders.db rw,relatime - ext4 /dev/vda rw";
+
+        for (file, expected) in [
+            ("/app/orders.db", true),
+            ("/my shop/orders.db", true),
+            ("/data/orders.db", false),
+            ("/srv/orders.db", false),
+        ] {
+            assert_eq!(is_mount_point(Path::new(file), mountinfo), expected, "{file}");
+        }
     }
 
     #[test]
