@@ -153,6 +153,12 @@ pub enum OpenError {
     /// A restore moved the SQLite file away, and was interrupted before the backup replaced it.
     #[error("DATABASE_URL: a restore of {0:?} was interrupted; run 'order-service restore' again")]
     IncompleteRestore(PathBuf),
+    /// The SQLite file is missing, because it was retired after the move to PostgreSQL.
+    #[error(
+        "DATABASE_URL: {0:?} shows that this database has moved to PostgreSQL; set DATABASE_URL to the new database, \
+         or delete that file to start over"
+    )]
+    Retired(PathBuf),
     /// The SQLite file is itself a mount point.
     #[error(
         "DATABASE_URL: {0:?} is a mounted file; mount its directory instead, because SQLite keeps the newest orders \

@@ -26,6 +26,9 @@ pub(super) const FILE_SUFFIXES: [&str; 3] = ["", "-wal", "-shm"];
 /// The suffix of a backup that is being restored next to the database.
 pub(super) const RESTORING_SUFFIX: &str = ".restoring";
 
+/// The suffix that `docs/guides/sqlite-to-postgresql.md` gives a file whose rows have moved.
+const RETIRED_SUFFIX: &str = ".retired";
+
 /// Opens and configures a connection.
 pub(super) fn connect(path: &Path) -> ConnectionResult<SqliteConnection> {
     let path = path.to_str().ok_or_else(|| {
@@ -52,6 +55,11 @@ pub(super) fn create_if_missing(path: &Path) -> Result<(), OpenError> {
     }
     if with_suffix(&path, RESTORING_SUFFIX).exists() {
         return Err(OpenError::IncompleteRestore(path));
+    }
+    // This process lacks the new `DATABASE_URL`, and would take orders that nobody else sees.
+    let retired = with_suffix(&path, RETIRED_SUFFIX);
+    if retired.exists() {
+        return Err(OpenError::Retired(retired));
     }
     // A new database would adopt this WAL, and corrupt the old one if that came back.
     let wal = wal_path(&path);
@@ -261,6 +269,16 @@ mod tests {
         ] {
             assert_eq!(is_mount_point(Path::new(file), mountinfo), expected, "{file}");
         }
+    }
+
+    #[test]
+    fn no_database_is_created_beside_a_retired_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("orders.db");
+        File::create(directory.path().join("orders.db.retired")).unwrap();
+
+        assert!(matches!(create_if_missing(&file), Err(OpenError::Retired(_))));
+        assert!(!file.exists());
     }
 
     #[test]
