@@ -1,9 +1,11 @@
 //! The r2d2 connection manager: when a pooled connection is validated, and when it is replaced.
 
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
+use super::error::one_line;
 use super::timeline::{self, Timeline};
 use super::{Db, DbError, sqlite};
 use crate::config::DatabaseUrl;
@@ -19,6 +21,9 @@ const TIMELINE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A younger connection survives a failed statement, so that a client that can provoke errors
 /// cannot cause a reconnect storm.
 const MIN_LIFETIME: Duration = Duration::from_secs(2);
+
+/// How long the same connection error stays out of the log.
+const REPEAT_ERROR_AFTER: Duration = Duration::from_mins(1);
 
 /// Opens and validates the connections of one pool generation.
 pub(super) struct ConnectionManager {
@@ -161,9 +166,35 @@ pub(super) struct ErrorLogger;
 
 impl r2d2::HandleError<CheckoutError> for ErrorLogger {
     fn handle_error(&self, error: CheckoutError) {
-        if !matches!(error, CheckoutError::Abandoned) {
-            log::error!(target: "r2d2", "{error}");
+        // During an outage, every pool of the process fails to connect several times a second.
+        static RECENT: Mutex<RecentErrors> = Mutex::new(RecentErrors(Vec::new()));
+
+        if matches!(error, CheckoutError::Abandoned) {
+            return;
         }
+
+        let error = one_line(&error.to_string());
+        let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+        if recent.is_news(&error, Instant::now()) {
+            log::error!(error:%; "a connection to the database has failed");
+        }
+    }
+}
+
+/// The errors that were logged within [`REPEAT_ERROR_AFTER`], each with its time.
+struct RecentErrors(Vec<(String, Instant)>);
+
+impl RecentErrors {
+    /// Whether `error` is to be logged. If so, it is remembered.
+    fn is_news(&mut self, error: &str, now: Instant) -> bool {
+        self.0
+            .retain(|(_, logged_at)| now - *logged_at < REPEAT_ERROR_AFTER);
+        if self.0.iter().any(|(known, _)| known == error) {
+            return false;
+        }
+
+        self.0.push((error.to_owned(), now));
+        true
     }
 }
 
@@ -174,6 +205,22 @@ mod tests {
 
     use super::*;
     use crate::on_db;
+
+    #[test]
+    fn the_same_connection_error_is_logged_once_a_minute() {
+        let (mut recent, start) = (RecentErrors(Vec::new()), Instant::now());
+
+        for (second, error, is_logged) in [
+            (0, "refused", true),
+            (1, "refused", false),
+            (2, "starting up", true),
+            (59, "refused", false),
+            (60, "refused", true),
+        ] {
+            let now = start + Duration::from_secs(second);
+            assert_eq!(recent.is_news(error, now), is_logged, "{second}: {error}");
+        }
+    }
 
     #[test]
     fn a_failed_statement_replaces_a_connection_only_after_its_minimum_lifetime() {
