@@ -267,7 +267,11 @@ mod tests {
             ("/data/orders.db", false),
             ("/srv/orders.db", false),
         ] {
-            assert_eq!(is_mount_point(Path::new(file), mountinfo), expected, "{file}");
+            assert_eq!(
+                is_mount_point(Path::new(file), mountinfo),
+                expected,
+                "{file}"
+            );
         }
     }
 
@@ -277,7 +281,10 @@ mod tests {
         let file = directory.path().join("orders.db");
         File::create(directory.path().join("orders.db.retired")).unwrap();
 
-        assert!(matches!(create_if_missing(&file), Err(OpenError::Retired(_))));
+        assert!(matches!(
+            create_if_missing(&file),
+            Err(OpenError::Retired(_))
+        ));
         assert!(!file.exists());
     }
 

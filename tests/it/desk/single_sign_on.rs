@@ -151,8 +151,14 @@ fn a_wrong_answer_opens_no_session_and_is_logged_with_its_cause() {
             (json!({"iss": "https://evil.example"}), "Invalid issuer"),
             (json!({"aud": "other"}), "Invalid audiences"),
             (json!({"aud": [CLIENT_ID, "other"]}), not_ours),
-            (json!({"aud": [CLIENT_ID, "other"], "azp": "other"}), not_ours),
-            (json!({"aud": ["other", "project"], "azp": CLIENT_ID}), "Invalid audiences"),
+            (
+                json!({"aud": [CLIENT_ID, "other"], "azp": "other"}),
+                not_ours,
+            ),
+            (
+                json!({"aud": ["other", "project"], "azp": CLIENT_ID}),
+                "Invalid audiences",
+            ),
             (json!({"email_verified": "false"}), no_address),
             (json!({"exp": 1}), "Expired"),
             (json!({"email_verified": false}), no_address),

@@ -573,7 +573,12 @@ mod tests {
 
     #[test]
     fn redirects_stay_within_the_desk() {
-        for path in ["/desk", "/desk/issues?cause=a%20b", "/desk?done=retry", "/desk/orders?q=/../"] {
+        for path in [
+            "/desk",
+            "/desk/issues?cause=a%20b",
+            "/desk?done=retry",
+            "/desk/orders?q=/../",
+        ] {
             assert_eq!(desk_path(path), path);
         }
         for path in [

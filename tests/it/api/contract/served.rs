@@ -284,7 +284,10 @@ fn swagger_ui_is_served_with_all_its_assets() {
             Some("/docs/")
         );
         let page = anonymous.get("/docs/").await.expect(200);
-        assert_eq!(page.header("content-security-policy"), Some("frame-ancestors 'none'"));
+        assert_eq!(
+            page.header("content-security-policy"),
+            Some("frame-ancestors 'none'")
+        );
         let page = page.text();
         let parts = page.split('"').filter(|part| part.starts_with("./"));
         let mut found = 0;
