@@ -70,17 +70,17 @@ fn queues_of_running_workers(db: &mut Db) -> Result<Vec<Queue>, DbError> {
 
 /// The due queues of one tenant, or of all tenants.
 fn select_queues(db: &mut Db, only: Option<&TenantId>) -> Result<Vec<Queue>, DbError> {
-    // Citus uses a single shard only if each table is compared with the parameter itself.
-    let (tenant_id, of_tenant) = match only {
-        Some(_) => ("$1", "connections.tenant_id = $1 AND "),
-        None => ("connections.tenant_id", ""),
+    let (tenant_id, of_tenants) = match only {
+        // Citus uses a single shard only if each table is compared with the parameter itself.
+        Some(_) => ("$1", "connections.tenant_id = $1".to_owned()),
+        None => ("connections.tenant_id", has_pending_messages_sql(db)),
     };
 
     let now = db.clock(Duration::ZERO);
     let select = |destination: &str| {
         format!(
             "SELECT connections.tenant_id, {destination} AS destination FROM connections \
-             WHERE {of_tenant}connections.paused_at IS NULL \
+             WHERE {of_tenants} AND connections.paused_at IS NULL \
              AND (connections.paused_until IS NULL OR connections.paused_until <= {now}) AND ({})",
             has_due_sql(tenant_id, destination, &now)
         )
@@ -107,6 +107,33 @@ fn select_queues(db: &mut Db, only: Option<&TenantId>) -> Result<Vec<Queue>, DbE
         })
     };
     Ok(rows.into_iter().filter_map(known).collect())
+}
+
+/// The condition that a connection's tenant has a pending message. It skips through the index
+/// `outbox_by_due` from one such tenant to the next, so an idle tenant costs no lookup.
+fn has_pending_messages_sql(db: &Db) -> String {
+    // The sort order is that of the index. With `min`, the planner could walk the primary key.
+    let first_tenant_after = |previous: &str| {
+        format!(
+            "(SELECT outbox.tenant_id FROM outbox WHERE outbox.tenant_id > {previous} AND {PENDING} \
+             ORDER BY outbox.tenant_id, outbox.destination, outbox.state, outbox.next_attempt_at LIMIT 1)"
+        )
+    };
+    let tenants = format!(
+        "WITH RECURSIVE pending (tenant_id) AS ( \
+             SELECT {} UNION ALL SELECT {} FROM pending WHERE pending.tenant_id IS NOT NULL \
+         ) SELECT tenant_id FROM pending",
+        first_tenant_after("''"),
+        first_tenant_after("pending.tenant_id"),
+    );
+
+    match db {
+        // `IN` would become a join, which PostgreSQL may apply after the costly conditions.
+        Db::Postgres(_) => format!("connections.tenant_id = ANY (ARRAY({tenants}))"),
+        Db::Sqlite(_) => format!("connections.tenant_id IN ({tenants})"),
+        // Citus cannot run a recursive query over several shards, so it looks at every connection.
+        Db::Citus(_) => "TRUE".to_owned(),
+    }
 }
 
 /// Whether the queue has a due message or an expired lease. One statement, and no lock.
