@@ -11,7 +11,7 @@ use diesel::dsl::{self, exists, min};
 use diesel::prelude::*;
 
 use crate::db::schema::{claims, operations};
-use crate::db::{Db, DbError, Timestamp};
+use crate::db::{Db, DbError, Timestamp, earliest_sql};
 use crate::id::TenantId;
 use crate::idempotency::{RequestContext, claim};
 use crate::{load_skip_locked, on_db, outbox};
@@ -166,6 +166,17 @@ pub fn oldest_due(db: &mut Db, tenant_id: &TenantId) -> Result<Option<Timestamp>
         .select(min(operations::retain_until))
         .first(conn))?;
     Ok(body.into_iter().chain(key).min())
+}
+
+/// The conditions of [`has_expired`], for [`tenants_where_any`](crate::db::tenants_where_any).
+#[must_use]
+pub fn has_expired_sql() -> Vec<String> {
+    let has_body = "operations.response_body IS NOT NULL AND operations.replay_until IS NOT NULL";
+    let body = earliest_sql("operations", "replay_until", has_body);
+    let is_final = "operations.retain_until IS NOT NULL";
+    let key = earliest_sql("operations", "retain_until", is_final);
+
+    vec![format!("{body} <= $1"), format!("{key} <= $1")]
 }
 
 /// Whether a tenant has keys past their retention, and whether it has responses past their TTL.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use inbox::queries::retention as inbox_rows;
 use order_service::access::api_key;
 use order_service::commands::key_expiry;
-use order_service::db::{Db, DbError, Timestamp};
+use order_service::db::{Db, DbError, Timestamp, tenants_where_any};
 use order_service::id::TenantId;
 
 model::token_enum! {
@@ -53,12 +53,14 @@ pub struct Sweep {
 }
 
 impl Sweep {
-    /// Reads the database time, once for the whole sweep, and finds the tenants with work due. That
-    /// costs three index lookups per tenant. `limit` is the batch size.
+    /// Reads the database time, once for the whole sweep, and finds the tenants with work due. A tenant
+    /// without work costs no statement. `limit` is the batch size.
     pub fn begin(db: &mut Db, limit: u32) -> Result<Sweep, DbError> {
         let now = db.now()?;
+        let has_work = [key_expiry::has_expired_sql(), inbox_rows::has_expired_sql()].concat();
+
         let mut waiting = VecDeque::new();
-        for tenant_id in api_key::tenants(db)? {
+        for tenant_id in tenants_where_any(db, &has_work, now)? {
             if let Some(step) = first_step(db, &tenant_id, now)? {
                 waiting.push_back((tenant_id, step));
             }

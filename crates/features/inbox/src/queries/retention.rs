@@ -23,6 +23,22 @@ macro_rules! expired {
     };
 }
 
+/// The conditions of [`has_expired`], for
+/// [`tenants_where_any`](order_service::db::tenants_where_any).
+#[must_use]
+pub fn has_expired_sql() -> Vec<String> {
+    let has_expired_rows = |table: &str| {
+        let expires = format!("{table}.forget_at IS NOT NULL");
+        format!(
+            "{} <= $1",
+            order_service::db::earliest_sql(table, "forget_at", &expires)
+        )
+    };
+    ["inbox_events", "shop_orders", "issues"]
+        .map(has_expired_rows)
+        .into()
+}
+
 /// Whether [`purge`] has anything to do.
 pub fn has_expired(db: &mut Db, tenant_id: &TenantId, now: Timestamp) -> Result<bool, DbError> {
     let found: (bool, bool, bool) = on_db!(db, conn => diesel::select((
