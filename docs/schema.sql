@@ -42,8 +42,10 @@ CREATE TABLE audit_log (
     created_at          TIMESTAMP NOT NULL,
     PRIMARY KEY (tenant_id, operation_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
-CREATE INDEX audit_log_by_target ON audit_log (tenant_id, target_operation_id);
-CREATE INDEX audit_log_by_time ON audit_log (tenant_id, created_at, operation_id);
+CREATE INDEX audit_log_by_target ON audit_log (tenant_id, target_operation_id)
+    WHERE target_operation_id IS NOT NULL;
+CREATE INDEX audit_log_by_time ON audit_log (tenant_id, created_at, operation_id)
+    WHERE created_at IS NOT NULL;
 
 CREATE TABLE claims (
     tenant_id       TEXT COLLATE "C" NOT NULL,
@@ -116,7 +118,8 @@ CREATE TABLE inbox_events (
     PRIMARY KEY (tenant_id, event_id),
     FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
-CREATE INDEX inbox_events_of_order ON inbox_events (tenant_id, channel, external_order_id, received_at, event_id);
+CREATE INDEX inbox_events_of_order ON inbox_events (tenant_id, channel, external_order_id, received_at, event_id)
+    WHERE channel IS NOT NULL;
 CREATE INDEX inbox_events_pending ON inbox_events (tenant_id, channel, received_at, event_id, due_at)
     WHERE due_at IS NOT NULL;
 CREATE INDEX inbox_events_to_forget ON inbox_events (tenant_id, forget_at)
@@ -138,7 +141,8 @@ CREATE TABLE issues (
     PRIMARY KEY (tenant_id, issue_id),
     FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
-CREATE INDEX issues_of_order ON issues (tenant_id, channel, external_order_id);
+CREATE INDEX issues_of_order ON issues (tenant_id, channel, external_order_id)
+    WHERE channel IS NOT NULL;
 CREATE INDEX issues_open ON issues (tenant_id, created_at, issue_id)
     WHERE state = 'open';
 CREATE INDEX issues_to_forget ON issues (tenant_id, forget_at)
@@ -206,7 +210,8 @@ CREATE TABLE order_checks (
     invoicing_waits_for TEXT,
     PRIMARY KEY (tenant_id, order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
-CREATE INDEX order_checks_by_verdict ON order_checks (tenant_id, verdict, ordered_at, order_id);
+CREATE INDEX order_checks_by_verdict ON order_checks (tenant_id, verdict, ordered_at, order_id)
+    WHERE verdict IS NOT NULL;
 CREATE INDEX order_checks_due ON order_checks (tenant_id, due_at)
     WHERE due_at IS NOT NULL;
 CREATE INDEX order_checks_requested ON order_checks (tenant_id, requested_at)
@@ -266,17 +271,20 @@ CREATE TABLE orders (
     booked_by_hand    TEXT,
     reversals         TEXT,
     last_sequence     BIGINT NOT NULL DEFAULT 0,
-    PRIMARY KEY (tenant_id, order_id),
-    UNIQUE (tenant_id, channel, external_order_id)
+    PRIMARY KEY (tenant_id, order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
-CREATE INDEX orders_by_channel ON orders (tenant_id, channel, created_at);
+CREATE INDEX orders_by_channel ON orders (tenant_id, channel, created_at)
+    WHERE created_at IS NOT NULL;
 CREATE INDEX orders_by_customer ON orders (tenant_id, customer_id, created_at)
     WHERE customer_id IS NOT NULL;
-CREATE INDEX orders_by_time ON orders (tenant_id, created_at, order_id);
+CREATE INDEX orders_by_time ON orders (tenant_id, created_at, order_id)
+    WHERE created_at IS NOT NULL;
 CREATE INDEX orders_changed ON orders (tenant_id, updated_at)
     WHERE version > 1;
 CREATE INDEX orders_rejected ON orders (tenant_id, updated_at, operation_id)
     WHERE status = 'rejected' AND given_up_at IS NULL;
+CREATE UNIQUE INDEX orders_tenant_id_channel_external_order_id_key ON orders (tenant_id, channel, external_order_id)
+    WHERE channel IS NOT NULL;
 CREATE INDEX orders_with_debt ON orders (tenant_id, payment_status, currency, debt)
     WHERE debt <> 0;
 CREATE INDEX orders_with_rare_status ON orders (tenant_id, created_at, order_id)
@@ -305,12 +313,14 @@ CREATE TABLE outbox (
     destination_changed INTEGER NOT NULL DEFAULT 0,
     traceparent         TEXT NOT NULL DEFAULT '',
     acknowledged_at     TIMESTAMP,
-    PRIMARY KEY (tenant_id, message_id),
-    UNIQUE (tenant_id, operation_id, kind)
+    PRIMARY KEY (tenant_id, message_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
 CREATE INDEX outbox_by_due ON outbox (tenant_id, destination, state, next_attempt_at)
     WHERE state = ANY (ARRAY['waiting', 'leased']);
-CREATE INDEX outbox_by_order ON outbox (tenant_id, order_id, "position");
+CREATE INDEX outbox_by_order ON outbox (tenant_id, order_id, "position")
+    WHERE order_id IS NOT NULL;
+CREATE UNIQUE INDEX outbox_tenant_id_operation_id_kind_key ON outbox (tenant_id, operation_id, kind)
+    WHERE operation_id IS NOT NULL;
 CREATE INDEX outbox_unconfirmed ON outbox (tenant_id, next_attempt_at)
     WHERE state = 'dead_letter' AND acknowledged_at IS NOT NULL;
 
@@ -324,9 +334,10 @@ CREATE TABLE payments (
     document     TEXT NOT NULL,
     created_at   TIMESTAMP NOT NULL,
     PRIMARY KEY (tenant_id, payment_id),
-    UNIQUE (tenant_id, order_id, reference),
     FOREIGN KEY (tenant_id, order_id) REFERENCES orders(tenant_id, order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
+CREATE UNIQUE INDEX payments_tenant_id_order_id_reference_key ON payments (tenant_id, order_id, reference)
+    WHERE order_id IS NOT NULL;
 
 CREATE TABLE people (
     tenant_id TEXT COLLATE "C" NOT NULL,
@@ -367,9 +378,10 @@ CREATE TABLE refunds (
     split              TEXT,
     withdrawn_at       TIMESTAMP,
     PRIMARY KEY (tenant_id, refund_id),
-    UNIQUE (tenant_id, order_id, external_refund_id),
     FOREIGN KEY (tenant_id, order_id) REFERENCES orders(tenant_id, order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
+CREATE UNIQUE INDEX refunds_tenant_id_order_id_external_refund_id_key ON refunds (tenant_id, order_id, external_refund_id)
+    WHERE order_id IS NOT NULL;
 
 CREATE TABLE reservation_lines (
     tenant_id      TEXT COLLATE "C" NOT NULL,
@@ -412,9 +424,10 @@ CREATE TABLE shipments (
     created_at           TIMESTAMP NOT NULL,
     updated_at           TIMESTAMP NOT NULL,
     PRIMARY KEY (tenant_id, shipment_id),
-    UNIQUE (tenant_id, order_id, external_shipment_id),
     FOREIGN KEY (tenant_id, order_id) REFERENCES orders(tenant_id, order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
+CREATE UNIQUE INDEX shipments_tenant_id_order_id_external_shipment_id_key ON shipments (tenant_id, order_id, external_shipment_id)
+    WHERE order_id IS NOT NULL;
 
 CREATE TABLE shop_orders (
     tenant_id         TEXT COLLATE "C" NOT NULL,

@@ -140,6 +140,9 @@ pub fn page(
         for ids in [&filter.ids, &of_shop, &changed, &exceptions].into_iter().flatten() {
             rows = rows.filter(orders::order_id.eq_any(ids));
         }
+        if !has_ids && changed.is_none() {
+            rows = rows.filter(by_time());
+        }
         if let Some(status) = filter.status {
             // `|| ''` hides the column from PostgreSQL's statistics. Another tenant's rejected
             // orders can skew them and cause a full table scan.
@@ -262,6 +265,7 @@ fn scan_limit(
     let found: Option<(db::Timestamp, String)> = on_db!(db, conn => {
         let mut rows = orders::table
             .filter(orders::tenant_id.eq(tenant_id))
+            .filter(by_time())
             .select((orders::created_at, orders::order_id))
             .into_boxed();
         if let Some(status) = filter.status {
@@ -276,6 +280,12 @@ fn scan_limit(
     })?;
     let end = found.map(|(created_at, id)| Cursor { created_at, id });
     Ok(end.filter(|end| filter.from.is_none_or(|from| from <= end.created_at)))
+}
+
+/// Always true. PostgreSQL uses the partial indexes `orders_by_time` and `orders_by_channel` only
+/// for a query that compares `created_at`.
+fn by_time() -> diesel::dsl::GtEq<orders::created_at, db::Timestamp> {
+    orders::created_at.ge(db::Timestamp::default())
 }
 
 /// The predicate of the partial index `orders_with_rare_status`, if that index covers `status`.

@@ -228,7 +228,7 @@ const HAS_CONSTRAINTS: &str = "EXISTS (SELECT FROM pg_constraint WHERE conrelid 
     AND NOT EXISTS (SELECT FROM unnest('{claims,orders,order_lines,order_names,operations,outbox,payments,refunds,inbox_events,shop_orders,issues}'::text[]) AS name \
     WHERE to_regclass(name) NOT IN (SELECT conrelid FROM pg_constraint WHERE contype = 'p')) \
     AND NOT EXISTS (SELECT FROM unnest('{orders,payments,refunds,shipments}'::text[]) AS name \
-    WHERE to_regclass(name) NOT IN (SELECT conrelid FROM pg_constraint WHERE contype = 'u'))";
+    WHERE to_regclass(name) NOT IN (SELECT indrelid FROM pg_index WHERE indisunique AND NOT indisprimary))";
 
 /// Fails if a process of another version is connected. On SQLite, the lock of the serving process
 /// has this effect.

@@ -413,9 +413,10 @@ on_postgres! {
         run("pg_restore", restored.url(), &["--section=post-data"]);
         text(&process::run(restored.url(), &["restored"], &[]));
         // So far a parallel restore has come, while it is still at the largest table.
-        let unique = "CONSTRAINT orders_tenant_id_channel_external_order_id_key";
-        for change in [format!("DROP {unique}"), format!("ADD {unique} UNIQUE (tenant_id, channel, external_order_id), DROP CONSTRAINT orders_pkey CASCADE")] {
-            restored.execute(&format!("ALTER TABLE orders {change}"));
+        let unique = "INDEX orders_tenant_id_channel_external_order_id_key";
+        let without_primary_key = format!("CREATE UNIQUE {unique} ON orders (tenant_id, channel, external_order_id); ALTER TABLE orders DROP CONSTRAINT orders_pkey CASCADE");
+        for change in [format!("DROP {unique}"), without_primary_key] {
+            restored.execute(&change);
             assert!(!process::run(restored.url(), &["restored"], &[]).status.success(), "{change}");
         }
     }

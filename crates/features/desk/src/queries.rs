@@ -324,6 +324,8 @@ pub fn decisions(
         let mut rows = audit_log::table
             .left_join(operations::table.on(target))
             .filter(audit_log::tenant_id.eq(tenant_id))
+            // Always true, but PostgreSQL uses the partial index `audit_log_by_time` only with it.
+            .filter(audit_log::created_at.ge(db::Timestamp::default()))
             .select((Decision::as_select(), operations::order_id.nullable(), audit_log::target_operation_id))
             .into_boxed();
         after_cursor!(rows, after, (audit_log::created_at, audit_log::operation_id));

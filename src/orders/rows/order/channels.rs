@@ -14,12 +14,15 @@ pub fn list(db: &mut Db, tenant_id: &TenantId, limit: usize) -> Result<Vec<Strin
     let mut found: Vec<String> = Vec::new();
     while found.len() < limit {
         let next: Option<String> = on_db!(&mut *db, conn => {
-            let mut rows =
-                orders::table.filter(orders::tenant_id.eq(tenant_id)).select(min(orders::channel)).into_boxed();
-            if let Some(last) = found.last() {
-                rows = rows.filter(orders::channel.gt(last));
+            let rows = orders::table
+                .filter(orders::tenant_id.eq(tenant_id))
+                .select(min(orders::channel))
+                .into_boxed();
+            match found.last() {
+                Some(last) => rows.filter(orders::channel.gt(last)).first(conn),
+                // Always true, but PostgreSQL uses the partial index only with a comparison.
+                None => rows.filter(orders::channel.ge("")).first(conn),
             }
-            rows.first(conn)
         })?;
         match next {
             Some(next) => found.push(next),

@@ -1,0 +1,3 @@
+-- Only PostgreSQL needs this migration. SQLite plans with the fixed statistics of the baseline.
+
+SELECT 1;
