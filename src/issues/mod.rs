@@ -6,7 +6,7 @@
 //!
 //! [`health`] reports on the connections.
 
-use crate::db::{Db, DbError, Timestamp};
+use crate::db::{Db, DbError, Timestamp, earliest_sql};
 use crate::id::{OrderId, TenantId};
 use crate::orders::rows::order::excerpt;
 
@@ -158,6 +158,20 @@ pub fn tally(db: &mut Db, tenant_id: &TenantId, most: i64) -> Result<Tally, DbEr
         dead_letters,
         oldest: waiting_since.into_iter().min(),
     })
+}
+
+/// The conditions under which a tenant's list may have an issue, for
+/// [`tenants_where_any`](crate::db::tenants_where_any).
+#[must_use]
+pub fn may_have_issues_sql() -> Vec<String> {
+    let oldest_of_each_source = [
+        earliest_sql("issues", "created_at", "issues.state = 'open'"),
+        earliest_sql("operations", "updated_at", dead_letters::UNRESOLVED),
+        earliest_sql("orders", "updated_at", dead_letters::REJECTED),
+    ];
+    oldest_of_each_source
+        .map(|oldest| format!("{oldest} IS NOT NULL"))
+        .into()
 }
 
 /// How many issues of a tenant's list are about refunds.

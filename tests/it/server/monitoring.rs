@@ -77,6 +77,39 @@ on_either_database! {
         assert!(last.is_some_and(|at| at <= retention::now(world.database())), "{last:?}");
     }
 
+    async fn an_idle_tenant_costs_the_loops_no_statement_until_it_has_work(world: World) {
+        let (database, mut collector) = (world.database(), gauges::Collector::default());
+        let mut page = String::new();
+        let mut statements_of_a_round = || {
+            let statements = retention::plans::statements_of(database, |db| {
+                let metrics = Metrics::new(PoolConnections::default);
+                metrics.set_gauges(&collector.read(db).expect("the gauges can be read"));
+                page = metrics.render();
+                order_service_server::cleaner::Sweep::begin(db, 100).expect("the database works");
+            });
+            (statements.len(), value(&page, r#"orders_issues{tenant="acme"}"#))
+        };
+
+        let (order_id, _) = create(&world.shop(), "1").await;
+        database.execute(&format!("UPDATE operations SET created_at = {}", clock_plus(database, -3_600)));
+        statements_of_a_round();
+        let with_one_tenant = statements_of_a_round();
+        assert_eq!(with_one_tenant.1, Some(0), "an idle tenant keeps its series");
+
+        database.execute("INSERT INTO tenants (tenant_id) VALUES ('second'), ('third')");
+        statements_of_a_round();
+        assert_eq!(statements_of_a_round(), with_one_tenant);
+
+        // An issue can come and go without a command, and shows in the next round.
+        for (status, issues) in [("rejected", 1), ("confirmed", 0)] {
+            database.execute(&format!("UPDATE orders SET status = '{status}' WHERE order_id = '{order_id}'"));
+            assert_eq!(statements_of_a_round().1, Some(issues), "{status}");
+        }
+
+        create(&world.shop(), "2").await;
+        assert!(statements_of_a_round().0 > with_one_tenant.0, "a command ends the idleness");
+    }
+
     async fn a_rejected_order_is_counted_until_resolved(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
