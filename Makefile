@@ -6,7 +6,7 @@ CARGO ?= cargo
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 
 .DEFAULT_GOAL := help
-.PHONY: help run example demo build docs test test-erp test-odoo test-odoo-short test-shop test-server package test-breaks test-clients test-desk simulate simulate-api bench bench-growth bench-stock bench-odoo dist chaos lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
+.PHONY: help run example demo build docs test test-erp test-odoo test-odoo-short test-shop test-server package test-breaks test-clients test-desk simulate simulate-api bench bench-growth bench-stock bench-idle bench-odoo dist chaos lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -62,6 +62,9 @@ bench-growth: dist ## benchmark large tables, the desk, retention and long polls
 
 bench-stock: dist ## benchmark the rounds of stock and prices over 10,000 SKUs
 	python3 -B tests/perf/stock.py
+
+bench-idle: dist ## measure what 1,000 idle tenants cost PostgreSQL
+	python3 -B tests/perf/idle.py
 
 bench-odoo: ## measure what an order and a burst of invoices cost Odoo 19 (set up like test-odoo; options: ORDERS=40, INVOICES=500)
 	@sh tests/tools/need-postgres.sh
