@@ -38,7 +38,8 @@ use crate::problem::{Code, Links};
 /// Adds the refund to the order's `refundedAmount`, and sends it to the ERP once the ERP has the
 /// order. It does not move any money. An order in any status accepts refunds.
 ///
-/// A refund first repays what was paid beyond the order's total. Only the rest credits the sale.
+/// A refund first repays what was paid beyond the order's total. Only the rest credits the sale. If
+/// it names more pieces than a line has left, those further pieces are credited as a mere amount.
 ///
 /// `externalRefundId` is permanently unique per order, whatever the idempotency key. A refund
 /// without one is protected against duplicates only for as long as its key is retained. An unknown

@@ -23,6 +23,7 @@ mod split;
 mod state;
 mod stop;
 mod stored;
+mod surplus;
 #[cfg(test)]
 pub(crate) mod tests;
 

@@ -166,6 +166,7 @@ impl Ledger {
         }
 
         self.adjust_refunds_to_edit(&previous);
+        self.credit_surplus_pieces(&previous);
         self.repay_overpayment_from_credits();
     }
 
@@ -242,6 +243,7 @@ impl Ledger {
         }
 
         let mut entry = self.split_refund(Some(id.to_owned()), refund.clone());
+        self.set_surplus_pieces_aside(&mut entry.split);
         self.assign_credited_pieces(&mut entry.split);
         self.refunds.push(entry);
 

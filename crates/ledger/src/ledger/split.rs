@@ -38,6 +38,9 @@ model::body! {
         assumed_unshipped: List<Text<1, 64>, 0, MAX_LINES>,
         /// Whether an operator is asked about those lines. A stored split may lack this field.
         is_asked: bool = false,
+        /// The pieces that the refund names beyond what was left of their lines. Only their amount
+        /// is credited.
+        surplus: List<ShippedLine, 0, MAX_LINES>,
     }
 }
 
@@ -269,13 +272,13 @@ fn names_pieces(item: &RefundedLine) -> bool {
 }
 
 /// Whether a refunded line has neither a quantity nor an amount.
-fn is_empty(item: &RefundedLine) -> bool {
+pub(super) fn is_empty(item: &RefundedLine) -> bool {
     item.qty.is_zero() && item.amount.unwrap_or_default().is_zero()
 }
 
 /// What is refunded for a line: the amount that the shop states, or else the price of the refunded
 /// quantity. Zero if neither is known.
-fn refunded_value(item: &RefundedLine, order: &Order) -> Decimal {
+pub(super) fn refunded_value(item: &RefundedLine, order: &Order) -> Decimal {
     if let Some(amount) = item.amount {
         return amount;
     }
@@ -358,6 +361,7 @@ impl Ledger {
             returns: Vec::new(),
             assumed_unshipped: Vec::new(),
             is_asked: false,
+            surplus: Vec::new(),
         };
         let mut entry = RefundEntry { id, refund, split };
         entry.turn_credit_into_repayment(repayment, &self.order);

@@ -178,6 +178,7 @@ fn whole_credit(id: Option<String>, credit: &Refund) -> RefundEntry {
             returns: Vec::new(),
             assumed_unshipped: Vec::new(),
             is_asked: false,
+            surplus: Vec::new(),
         },
     }
 }
