@@ -130,6 +130,9 @@ catalogue! {
     NotSupportedByErp: 409, No, Stored,
         "The ERP cannot be sent this change",
         "Nothing has changed. Follow 'detail', or cancel the order and create a new one. An operator can check which messages the connection accepts.";
+    OrderOwnedByShop: 409, No, Stored,
+        "The order follows a connected shop",
+        "Make the change in that shop. Otherwise it takes an API key with the scope 'operations:manage', and a new idempotency key.";
     OrderIdentityFixed: 409, No, Stored,
         "The channel and externalOrderId cannot change",
         "Send the order's existing channel and externalOrderId, or create a new order.";

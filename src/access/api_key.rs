@@ -43,7 +43,7 @@ pub const SCOPES: &[(&str, &str)] = &[
     ),
     (
         "operations:manage",
-        "retry and resolve operations; at the desk, also map products and pause connections",
+        "retry and resolve operations, and change imported orders; at the desk, also map products and pause connections",
     ),
 ];
 

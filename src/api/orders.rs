@@ -130,6 +130,9 @@ pub async fn create_order(
 /// The total of a paid order may change; `balance.owed` then shows the difference. If the customer
 /// now owes money, the goods wait for it.
 ///
+/// An order that was imported from a connected shop also needs the scope `operations:manage`
+/// (`OrderOwnedByShop`).
+///
 /// For one TTL after a restore from backup, an order that is queued for the ERP counts as being
 /// sent, because the ERP may already have it.
 #[utoipa::path(
@@ -236,6 +239,9 @@ pub async fn hold_order(
 ///
 /// Ends the order's hold. Its goods ship unless they wait for another reason, such as a payment.
 /// `links.operation` succeeds once the ERP knows. An order that is not on hold stays as it is.
+///
+/// An order that was imported from a connected shop also needs the scope `operations:manage`
+/// (`OrderOwnedByShop`).
 #[utoipa::path(
     post,
     path = "/v1/orders/{orderId}/release",
@@ -264,6 +270,9 @@ pub async fn release_order(
 ///
 /// The response is 409 `OrderClosed` if the order is not cancelled, is still `cancelling`, or is
 /// fully refunded. It is 409 `NotSupportedByErp` if the connection to the ERP cannot reopen a sale.
+///
+/// An order that was imported from a connected shop also needs the scope `operations:manage`
+/// (`OrderOwnedByShop`).
 #[utoipa::path(
     post,
     path = "/v1/orders/{orderId}/reopen",
@@ -434,12 +443,12 @@ error_responses! {
     CreateOrderErrors = Command + [DuplicateOrder];
     PutOrderErrors = Command + [
         PreconditionRequired, PreconditionFailed, DuplicateOrder, OrderIdentityFixed, OrderNotReplaceable, OrderClosed,
-        CurrencyMismatch, NotSupportedByErp,
+        CurrencyMismatch, NotSupportedByErp, OrderOwnedByShop,
     ];
     CancelOrderErrors = Command + [OrderNotFound, OrderAlreadyCancelled, OrderNotCancellable];
-    HoldOrderErrors = Command + [OrderNotFound, OrderClosed, NotSupportedByErp];
-    ReleaseOrderErrors = Command + [OrderNotFound, OrderClosed];
-    ReopenOrderErrors = Command + [OrderNotFound, OrderClosed, NotSupportedByErp];
+    HoldOrderErrors = Command + [OrderNotFound, OrderClosed, NotSupportedByErp, OrderOwnedByShop];
+    ReleaseOrderErrors = Command + [OrderNotFound, OrderClosed, OrderOwnedByShop];
+    ReopenOrderErrors = Command + [OrderNotFound, OrderClosed, NotSupportedByErp, OrderOwnedByShop];
     FulfilOrderErrors = Command + [OrderNotFound, OrderClosed];
     GetOrderErrors = Read + [Forbidden, MalformedRequest, OrderNotFound];
     ListOrdersErrors = Read + [Forbidden, InvalidParameter];

@@ -104,7 +104,7 @@ impl Command for CorrectAddress {
             precondition,
             order,
         };
-        let output = edit.execute(tx)?;
+        let output = edit.edit(tx, &row)?;
         audit(
             tx,
             "correct address",

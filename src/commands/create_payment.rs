@@ -4,14 +4,15 @@
 use ledger::{Ledger, LedgerEvent};
 use model::body::Body;
 
-use super::{Command, Method, Spec, cause, check_message_limit, is_from_inbox, lock_order};
+use super::from_shop::Reportable;
+use super::{Command, Method, Spec, cause, check_message_limit, lock_order};
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::orders::Update;
 use crate::orders::rows::order::OrderRow;
 use crate::orders::rows::payment::{self, Payment, PaymentRow};
+use crate::orders::{Update, stored_ledger};
 use crate::problem::{Code, Links, Problem};
 
 /// The payment to record.
@@ -35,83 +36,31 @@ impl Command for CreatePayment {
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         // The lock serializes the payments of one order, so each sees the earlier ones.
         let order = lock_order(tx, &OrderId::from(&self.0.order_id))?;
-        reject_cancelled(tx, &order)?;
-        if order.state().takes_payments() {
-            self.reject_duplicate(tx, &order)?;
-        }
-        let payment_id = format!("pay_{}", uuid::Uuid::now_v7().simple());
-        let update = Update::new(
-            tx.db,
-            &tx.request.tenant_id,
-            &order,
-            LedgerEvent::Paid(payment_id.clone(), self.0.clone()),
-        )?;
-        self.reject_overpayment(tx, &order, update.before())?;
-        check_message_limit(tx, &order)?;
-        let row = PaymentRow {
-            tenant_id: tx.request.tenant_id.clone(),
-            payment_id: payment_id.clone(),
-            order_id: order.order_id.clone(),
-            client_id: tx.request.client_id.clone(),
-            operation_id: tx.request.operation_id.clone(),
-            reference: self.0.reference.clone(),
-            document: self.0.to_json().to_string(),
-            created_at: tx.now,
-        };
-        payment::insert(tx.db, row)?;
-        let has_message = update.apply(tx.db, cause(tx))?;
-        Ok(CommandOutput {
-            status: 201,
-            state: "received",
-            id_field: "paymentId",
-            path: payment_path(&payment_id),
-            id: payment_id,
-            order_id: Some(order.order_id),
-            has_message,
-        })
+        self.reject_duplicate(tx, &order)?;
+
+        let ledger = stored_ledger::load(tx.db, &tx.request.tenant_id, &order)?;
+        self.reject_unexpected(&order, &ledger)?;
+
+        self.store(tx, &order, ledger, LedgerEvent::Paid)
     }
 }
 
-/// The path of a payment.
-#[must_use]
-pub fn payment_path(payment_id: &str) -> String {
-    format!("/v1/payments/{payment_id}")
-}
+impl Reportable for CreatePayment {
+    /// A shop reports no amount, so the inbox has worked it out from the shop's total. If that
+    /// amount does not fit, it proves no second charge, and the ledger rejects it.
+    ///
+    /// A cancelled order takes the payment even without a reference. It cannot be a retry under a
+    /// new key, because the inbox reports only an order's first payment.
+    fn record(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+        let order = lock_order(tx, &OrderId::from(&self.0.order_id))?;
+        self.reject_duplicate(tx, &order)?;
 
-/// An API client learns from the rejection that it has to return the money. A shop's webhook learns
-/// nothing, so its payment is recorded, and becomes an issue.
-fn reject_cancelled(tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), CommandError> {
-    if order.state().is_cancelled() && !is_from_inbox(tx)? {
-        let detail = "The order is cancelled; it accepts no payments.";
-        return Err(Problem::about_order(Code::OrderClosed, detail, &order.order_id).into());
+        let ledger = stored_ledger::load(tx.db, &tx.request.tenant_id, &order)?;
+        self.store(tx, &order, ledger, LedgerEvent::Paid)
     }
-    Ok(())
 }
 
 impl CreatePayment {
-    /// The ledger lets a payment exceed the total of an order that is being cancelled, because a
-    /// shop's edits no longer reach that order. An API client knows the total that it has sent.
-    fn reject_overpayment(
-        &self,
-        tx: &mut Tx<'_>,
-        order: &OrderRow,
-        before: &Ledger,
-    ) -> Result<(), CommandError> {
-        let Some(unpaid) = before.balance().payable() else {
-            return Ok(());
-        };
-        if self.0.amount <= unpaid || is_from_inbox(tx)? {
-            return Ok(());
-        }
-
-        let detail = format!(
-            "Only {} {} of the order's total is unpaid.",
-            unpaid.normalize(),
-            self.0.currency
-        );
-        Err(Problem::about_order(Code::Overpayment, detail, &order.order_id).into())
-    }
-
     /// Checked before the amount, so that a duplicate is not reported as an overpayment.
     fn reject_duplicate(&self, tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), CommandError> {
         let Some(reference) = &self.0.reference else {
@@ -130,4 +79,66 @@ impl CreatePayment {
             .with("payment", payment_path(&existing));
         Err(Problem { links, ..problem }.into())
     }
+
+    /// Rejects a payment of a cancelled order, and one that exceeds what is unpaid.
+    fn reject_unexpected(&self, order: &OrderRow, ledger: &Ledger) -> Result<(), Problem> {
+        let reject =
+            |code, detail: String| Err(Problem::about_order(code, detail, &order.order_id));
+
+        if order.state().is_cancelled() {
+            let detail = "The order is cancelled; it accepts no payments.";
+            return reject(Code::OrderClosed, detail.to_owned());
+        }
+
+        let unpaid = ledger.balance().payable();
+        if let Some(unpaid) = unpaid.filter(|unpaid| self.0.amount > *unpaid) {
+            let (unpaid, currency) = (unpaid.normalize(), &self.0.currency);
+            let detail = format!("Only {unpaid} {currency} of the order's total is unpaid.");
+            return reject(Code::Overpayment, detail);
+        }
+        Ok(())
+    }
+
+    /// Stores the payment and queues it for the ERP, unless the ledger rejects its `event`.
+    fn store(
+        &self,
+        tx: &mut Tx<'_>,
+        order: &OrderRow,
+        ledger: Ledger,
+        event: fn(String, Payment) -> LedgerEvent,
+    ) -> Result<CommandOutput, CommandError> {
+        let payment_id = format!("pay_{}", uuid::Uuid::now_v7().simple());
+        let event = event(payment_id.clone(), self.0.clone());
+        let update = Update::of_ledger(tx.db, &tx.request.tenant_id, order, ledger, event)?;
+        check_message_limit(tx, order)?;
+
+        let row = PaymentRow {
+            tenant_id: tx.request.tenant_id.clone(),
+            payment_id: payment_id.clone(),
+            order_id: order.order_id.clone(),
+            client_id: tx.request.client_id.clone(),
+            operation_id: tx.request.operation_id.clone(),
+            reference: self.0.reference.clone(),
+            document: self.0.to_json().to_string(),
+            created_at: tx.now,
+        };
+        payment::insert(tx.db, row)?;
+        let has_message = update.apply(tx.db, cause(tx))?;
+
+        Ok(CommandOutput {
+            status: 201,
+            state: "received",
+            id_field: "paymentId",
+            path: payment_path(&payment_id),
+            id: payment_id,
+            order_id: Some(order.order_id.clone()),
+            has_message,
+        })
+    }
+}
+
+/// The path of a payment.
+#[must_use]
+pub fn payment_path(payment_id: &str) -> String {
+    format!("/v1/payments/{payment_id}")
 }

@@ -6,7 +6,8 @@ use model::body::{Body, Violations, code};
 use model::json::Json;
 use sha2::{Digest, Sha256};
 
-use super::{Command, Method, Spec, cause, is_from_inbox, lock_order};
+use super::from_shop::Reportable;
+use super::{Command, Method, Spec, cause, lock_order};
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -46,16 +47,45 @@ impl Command for CreateRefund {
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         // The lock serializes the refunds of one order, so each sees the earlier ones.
         let order = lock_order(tx, &OrderId::from(&self.0.order_id))?;
-        let known = refund::including_withdrawn(tx.db, &tx.request.tenant_id, &order.order_id)?;
-        self.reject_duplicate(&order, &known)?;
-        self.check_limits(&order, &known)?;
-        reject_large_messages(tx, &order)?;
+        let ledger = self.admit(tx, &order)?;
+        self.reject_unknown_lines(&ledger)?;
 
-        let refund_id = self.refund_id(&tx.request.tenant_id, &order);
+        self.store(tx, &order, ledger)
+    }
+}
+
+impl Reportable for CreateRefund {
+    /// The refund may name a line that is unknown here, because the shop's edit is still to come.
+    fn record(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+        let order = lock_order(tx, &OrderId::from(&self.0.order_id))?;
+        let ledger = self.admit(tx, &order)?;
+
+        self.store(tx, &order, ledger)
+    }
+}
+
+impl CreateRefund {
+    /// Rejects a duplicate, and a refund beyond the order's limits. Returns the order's ledger.
+    fn admit(&self, tx: &mut Tx<'_>, order: &OrderRow) -> Result<Ledger, CommandError> {
+        let known = refund::including_withdrawn(tx.db, &tx.request.tenant_id, &order.order_id)?;
+        self.reject_duplicate(order, &known)?;
+        self.check_limits(order, &known)?;
+        reject_large_messages(tx, order)?;
+
+        Ok(stored_ledger::load(tx.db, &tx.request.tenant_id, order)?)
+    }
+
+    /// Stores the refund and queues it for the ERP, unless the ledger rejects it.
+    fn store(
+        &self,
+        tx: &mut Tx<'_>,
+        order: &OrderRow,
+        ledger: Ledger,
+    ) -> Result<CommandOutput, CommandError> {
+        let refund_id = self.refund_id(&tx.request.tenant_id, order);
         let event = LedgerEvent::Refunded(refund_id.clone(), self.0.clone());
-        let ledger = stored_ledger::load(tx.db, &tx.request.tenant_id, &order)?;
-        self.reject_unknown_lines(tx, &ledger)?;
-        let update = Update::of_ledger(tx.db, &tx.request.tenant_id, &order, ledger, event)?;
+        let update = Update::of_ledger(tx.db, &tx.request.tenant_id, order, ledger, event)?;
+
         let row = RefundRow {
             tenant_id: tx.request.tenant_id.clone(),
             refund_id: refund_id.clone(),
@@ -72,42 +102,23 @@ impl Command for CreateRefund {
             withdrawn_at: None,
         };
         refund::insert(tx.db, row)?;
+
         let has_message = update.apply(tx.db, cause(tx))?;
         if has_message && update.erp.ships_refunded_goods {
-            lifecycle::report_refunded_goods(tx.db, &tx.request.tenant_id, &order, update.after())?;
+            lifecycle::report_refunded_goods(tx.db, &tx.request.tenant_id, order, update.after())?;
         }
+
         Ok(CommandOutput {
             status: 201,
             state: "refunded",
             id_field: "refundId",
             path: refund_path(&refund_id),
             id: refund_id,
-            order_id: Some(order.order_id),
+            order_id: Some(order.order_id.clone()),
             has_message,
         })
     }
-}
 
-/// The path of a refund.
-#[must_use]
-pub fn refund_path(refund_id: &str) -> String {
-    format!("/v1/refunds/{refund_id}")
-}
-
-fn reject_large_messages(
-    tx: &mut Tx<'_>,
-    OrderRow { order_id, .. }: &OrderRow,
-) -> Result<(), CommandError> {
-    if outbox::bytes_of_refunds(tx.db, &tx.request.tenant_id, order_id)? < MAX_MESSAGES_MIB << 20 {
-        return Ok(());
-    }
-    let detail = format!(
-        "This order's refund messages have reached {MAX_MESSAGES_MIB} MiB. Create the credit note in the ERP."
-    );
-    Err(Problem::about_order(Code::RefundTooHigh, detail, order_id).into())
-}
-
-impl CreateRefund {
     /// The ERP identifies a refund by this id. It is derived from `externalRefundId` if there is
     /// one, so that a resubmission after a restore creates no second credit note.
     fn refund_id(&self, tenant_id: &TenantId, order: &OrderRow) -> String {
@@ -150,7 +161,7 @@ impl CreateRefund {
     }
 
     /// A repayment may name the line whose removal it repays.
-    fn reject_unknown_lines(&self, tx: &mut Tx<'_>, ledger: &Ledger) -> Result<(), CommandError> {
+    fn reject_unknown_lines(&self, ledger: &Ledger) -> Result<(), CommandError> {
         let mut violations = Violations::default();
         for (index, item) in self.0.items.iter().enumerate() {
             if ledger.order().line(&item.line_id).is_none()
@@ -164,7 +175,7 @@ impl CreateRefund {
                 );
             }
         }
-        if violations.is_empty() || is_from_inbox(tx)? {
+        if violations.is_empty() {
             Ok(())
         } else {
             Err(Problem::invalid(violations.into_vec()).into())
@@ -187,4 +198,23 @@ impl CreateRefund {
         }
         Ok(())
     }
+}
+
+/// The path of a refund.
+#[must_use]
+pub fn refund_path(refund_id: &str) -> String {
+    format!("/v1/refunds/{refund_id}")
+}
+
+fn reject_large_messages(
+    tx: &mut Tx<'_>,
+    OrderRow { order_id, .. }: &OrderRow,
+) -> Result<(), CommandError> {
+    if outbox::bytes_of_refunds(tx.db, &tx.request.tenant_id, order_id)? < MAX_MESSAGES_MIB << 20 {
+        return Ok(());
+    }
+    let detail = format!(
+        "This order's refund messages have reached {MAX_MESSAGES_MIB} MiB. Create the credit note in the ERP."
+    );
+    Err(Problem::about_order(Code::RefundTooHigh, detail, order_id).into())
 }

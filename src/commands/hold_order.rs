@@ -4,8 +4,10 @@ use ledger::LedgerEvent;
 use model::body::{Body, Empty};
 use model::order::id::ORDER_ID;
 
+use super::from_shop::Reportable;
 use super::{
-    Command, Method, Spec, cause, check_message_limit, is_from_inbox, lock_order, order_output,
+    Command, Method, Spec, cause, check_message_limit, lock_order, order_output,
+    reject_if_owned_by_shop,
 };
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
@@ -14,6 +16,8 @@ use crate::idempotency::tx::Tx;
 use crate::issues::of_erp;
 use crate::orders::{Update, decision};
 use crate::problem::{Code, Problem};
+
+const NO_HOLDS: &str = "The connection to the ERP accepts no holds.";
 
 /// The order, and whether it is on hold from now on.
 #[derive(Clone, Debug)]
@@ -54,6 +58,19 @@ impl Command for HoldOrder {
     }
 }
 
+impl Reportable for HoldOrder {
+    /// The hold is recorded even if the ERP accepts none. Its issue then asks staff to stop the goods.
+    fn record(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+        let order = lock_order(tx, &self.order_id)?;
+        let event = LedgerEvent::Held(self.on_hold);
+        let update = Update::new(tx.db, &tx.request.tenant_id, &order, event)?;
+        check_message_limit(tx, &order)?;
+
+        let has_message = update.apply(tx.db, cause(tx))?;
+        Ok(order_output(self.order_id, update.status(), has_message))
+    }
+}
+
 /// The order whose hold ends.
 #[derive(Clone, Debug)]
 pub struct ReleaseOrder {
@@ -88,16 +105,17 @@ fn set_hold(
     order_id: OrderId,
     on_hold: bool,
 ) -> Result<CommandOutput, CommandError> {
-    const NO_HOLDS: &str = "The connection to the ERP accepts no holds.";
-
     let tenant_id = &tx.request.tenant_id;
     let order = lock_order(tx, &order_id)?;
+    if !on_hold {
+        reject_if_owned_by_shop(tx, &order)?;
+    }
+
     let update = Update::new(tx.db, tenant_id, &order, LedgerEvent::Held(on_hold))?;
     check_message_limit(tx, &order)?;
 
-    // A client would take a 200 to mean that the goods wait. The inbox only reports what its shop
-    // has done, so its hold is recorded, with an issue that asks staff to stop the goods.
-    let would_be_silent = tx.has_erp && !update.erp.can_stop_goods() && !is_from_inbox(tx)?;
+    // A client would take a 200 to mean that the goods wait.
+    let would_be_silent = tx.has_erp && !update.erp.can_stop_goods();
     if would_be_silent && on_hold {
         return Err(Problem::about_order(Code::NotSupportedByErp, NO_HOLDS, &order_id).into());
     }

@@ -26,6 +26,7 @@ pub mod create_payment;
 pub mod create_refund;
 pub mod create_reservation;
 pub mod create_shipment;
+pub mod from_shop;
 pub mod fulfil_order;
 pub mod hold_order;
 pub mod key_expiry;
@@ -116,10 +117,19 @@ fn lock_order(tx: &mut Tx<'_>, order_id: &OrderId) -> Result<OrderRow, CommandEr
     Ok(order.ok_or_else(order::not_found)?)
 }
 
-/// Whether the inbox submitted the command. It reports money that has moved, and unlike an API
-/// client it cannot correct a request that is rejected.
-fn is_from_inbox(tx: &mut Tx<'_>) -> Result<bool, CommandError> {
-    Ok(shop::find(tx.db, &tx.request.tenant_id, &tx.request.client_id)?.is_some())
+/// Rejects a client's change of an order that the inbox has imported, unless the client is an
+/// operator. Such an order follows its shop, so any other key could send paid goods elsewhere.
+fn reject_if_owned_by_shop(tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), CommandError> {
+    // The inbox submits its commands as a client that is named after the shop's channel.
+    if tx.request.is_operator || order.client_id != order.channel {
+        return Ok(());
+    }
+    if shop::find(tx.db, &tx.request.tenant_id, &order.channel)?.is_none() {
+        return Ok(());
+    }
+
+    let detail = format!("The order was imported from the shop '{}'.", order.channel);
+    Err(Problem::about_order(Code::OrderOwnedByShop, detail, &order.order_id).into())
 }
 
 /// The output of a command that changed an existing order.

@@ -12,7 +12,8 @@ use model::order::id::{ORDER_ID, may_be_chosen};
 
 use super::amend_order::amend;
 use super::create_order::{new_order, reject_duplicate, write_order};
-use super::{Command, Method, Spec, cause, check_message_limit, is_from_inbox};
+use super::from_shop::Reportable;
+use super::{Command, Method, Spec, cause, check_message_limit, reject_if_owned_by_shop};
 use crate::commands::precondition::Precondition;
 use crate::connections::{connection, connectors};
 use crate::db::DbError;
@@ -66,10 +67,28 @@ impl Command for PutOrder {
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        match self.precondition {
-            Precondition::Absent => self.create(tx),
-            Precondition::Present | Precondition::Version(_) => self.edit(tx),
+        if self.precondition == Precondition::Absent {
+            return self.create(tx);
         }
+
+        let old = self.lock(tx)?;
+        reject_if_owned_by_shop(tx, &old)?;
+        self.edit(tx, &old)
+    }
+}
+
+impl Reportable for PutOrder {
+    /// Only replaces the order. If its export is under way, the inbox tries again when that has
+    /// ended. Should the ERP reject the export, the shop's edit is then the correction, and is
+    /// exported without an operator.
+    fn record(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+        let old = self.lock(tx)?;
+        if let Some(output) = self.edit_without_amendment(tx, &old)? {
+            return Ok(output);
+        }
+
+        let detail = outbox::MAY_BE_EXPORTED;
+        Err(Problem::about_order(Code::OrderNotReplaceable, detail, &old.order_id).into())
     }
 }
 
@@ -89,43 +108,69 @@ impl PutOrder {
         Ok(output(self.order_id, 201, Status::Accepted, has_message))
     }
 
-    fn edit(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+    /// Locks the order that is to be edited.
+    fn lock(&self, tx: &mut Tx<'_>) -> Result<OrderRow, CommandError> {
         tx.extend_lock_timeout()?;
-        let Some(old) = order::lock(tx.db, &tx.request.tenant_id, &self.order_id)? else {
-            return Err(self.failed("There is no order with this id."));
-        };
-        // Resubmitting a rejected order is a request to send it again, even if it is unchanged.
-        if old.status != Status::Rejected && self.is_unchanged(tx, &old)? {
-            return Ok(output(self.order_id, 200, old.status, false));
-        }
-        if !self.version_matches(&old) {
-            return Err(self.failed(self.mismatch_reason()));
-        }
-        self.check_replaceable(&old)?;
-
-        if old.state().is_in_erp() {
-            return self.amend(tx, &old);
-        }
-        self.replace(tx, &old)
+        let old = order::lock(tx.db, &tx.request.tenant_id, &self.order_id)?;
+        old.ok_or_else(|| self.failed("There is no order with this id."))
     }
 
-    /// Replaces an order that is not confirmed. If its export turns out to be under way, the order
-    /// is amended instead.
-    fn replace(self, tx: &mut Tx<'_>, old: &OrderRow) -> Result<CommandOutput, CommandError> {
+    /// Gives a locked order its new content.
+    pub(super) fn edit(
+        self,
+        tx: &mut Tx<'_>,
+        old: &OrderRow,
+    ) -> Result<CommandOutput, CommandError> {
+        match self.edit_without_amendment(tx, old)? {
+            Some(output) => Ok(output),
+            None => self.amend(tx, old),
+        }
+    }
+
+    /// Checks the edit, and makes it unless the ERP has or may have the order. In that case it
+    /// writes nothing, and returns `None`.
+    fn edit_without_amendment(
+        &self,
+        tx: &mut Tx<'_>,
+        old: &OrderRow,
+    ) -> Result<Option<CommandOutput>, CommandError> {
+        // Resubmitting a rejected order is a request to send it again, even if it is unchanged.
+        if old.status != Status::Rejected && self.is_unchanged(tx, old)? {
+            return Ok(Some(output(old.order_id.clone(), 200, old.status, false)));
+        }
+        if !self.version_matches(old) {
+            return Err(self.failed(self.mismatch_reason()));
+        }
+        self.check_replaceable(old)?;
+
+        if old.state().is_in_erp() {
+            return Ok(None);
+        }
+        self.replace(tx, old)
+    }
+
+    /// Replaces an order that is not confirmed. `None` if its export turns out to be under way.
+    fn replace(
+        &self,
+        tx: &mut Tx<'_>,
+        old: &OrderRow,
+    ) -> Result<Option<CommandOutput>, CommandError> {
         let tenant_id = &tx.request.tenant_id;
         let event = LedgerEvent::Replaced(Box::new(self.order.clone()));
         let update = Update::new(tx.db, tenant_id, old, event)?;
         check_message_limit(tx, old)?;
+        let replaced =
+            |has_message| output(old.order_id.clone(), 200, update.status(), has_message);
 
         if old.status == Status::Rejected {
             let has_message = rejected::reexport(tx, old, update.after())?;
             update.apply_without_notice(tx.db, tx.now)?;
-            return Ok(output(self.order_id, 200, update.status(), has_message));
+            return Ok(Some(replaced(has_message)));
         }
 
         let was_withdrawn = withdraw_export(tx, old)?;
         if !was_withdrawn && outbox::has_open_export(tx.db, tenant_id, &old.order_id)? {
-            return self.amend(tx, old);
+            return Ok(None);
         }
 
         order::replace(tx.db, old, &new_order(tx, &old.order_id, &self.order))?;
@@ -136,7 +181,7 @@ impl PutOrder {
             && outbox::enqueue_order_again(tx.db, cause(tx), export, old, update.after())?;
 
         update.apply_without_notice(tx.db, tx.now)?;
-        Ok(output(self.order_id, 200, update.status(), has_message))
+        Ok(Some(replaced(has_message)))
     }
 
     /// Amends an order that the ERP has or may have, unless the ERP would not hear of the change.
@@ -149,10 +194,7 @@ impl PutOrder {
         let erp = connectors::capabilities(tx.db, tenant_id)?;
         let export = outbox::open_export(tx.db, tenant_id, &old.order_id)?;
 
-        // The inbox tries again when the export has ended. If the ERP has rejected it by then, the
-        // shop's edit is the correction, and is exported without an operator.
-        let can_queue_behind_export =
-            erp.amends && export != Some(State::DeadLetter) && !is_from_inbox(tx)?;
+        let can_queue_behind_export = erp.amends && export != Some(State::DeadLetter);
         if export.is_some() && !can_queue_behind_export {
             return reject(Code::OrderNotReplaceable, outbox::MAY_BE_EXPORTED);
         }

@@ -9,15 +9,17 @@ use model::body::{Body, Empty};
 use model::order::id::ORDER_ID;
 
 use super::create_order::new_order;
+use super::from_shop::Reportable;
 use super::{
-    Command, Method, Spec, cause, check_message_limit, is_from_inbox, lock_order, order_output,
+    Command, Method, Spec, cause, check_message_limit, lock_order, order_output,
+    reject_if_owned_by_shop,
 };
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::orders::rows::order::{self, Change, OrderRow};
-use crate::orders::{Update, lifecycle};
+use crate::orders::{Update, lifecycle, stored_ledger};
 use crate::outbox;
 use crate::problem::{Code, Problem};
 
@@ -45,52 +47,65 @@ impl Command for ReopenOrder {
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let tenant_id = &tx.request.tenant_id;
         let row = lock_order(tx, &self.order_id)?;
-        let reject =
-            |code, detail: &str| Err(Problem::about_order(code, detail, &row.order_id).into());
+        reject_if_owned_by_shop(tx, &row)?;
 
-        let is_exported = tx.has_erp && !lifecycle::was_never_exported(tx.db, tenant_id, &row)?;
-        let update = Update::new(
-            tx.db,
-            tenant_id,
-            &row,
-            LedgerEvent::State(StateEvent::Reopened { is_exported }),
-        )?;
-
-        if row.erased_at.is_some() {
-            return reject(Code::OrderClosed, "Its personal data was erased.");
-        }
-
-        // The inbox decides this from the shop's figures, which may include an edit that follows.
-        if update.after().balance().is_fully_refunded() && !is_from_inbox(tx)? {
+        let ledger = stored_ledger::load(tx.db, &tx.request.tenant_id, &row)?;
+        if ledger.balance().is_fully_refunded() {
             let detail = "The order is fully refunded. Withdraw a refund first.";
-            return reject(Code::OrderClosed, detail);
+            return Err(Problem::about_order(Code::OrderClosed, detail, &row.order_id).into());
         }
 
-        let has_cancelled_sale = is_exported && row.state().is_cancelled();
-        if has_cancelled_sale && !update.erp.reopens {
-            let detail = "This kind of ERP cannot reopen an order.";
-            return reject(Code::NotSupportedByErp, detail);
-        }
-        check_message_limit(tx, &row)?;
-
-        let has_message = if is_exported {
-            update.apply(tx.db, cause(tx))?
-        } else {
-            let is_queued = export(tx, &row, update.after())?;
-            update.apply_without_notice(tx.db, tx.now)?;
-            is_queued
-        };
-
-        let change = Change {
-            reopened_version: Some(row.version),
-            ..Change::default()
-        };
-        order::change(tx.db, tenant_id, &row, &change, tx.now)?;
-        lifecycle::withdraw_announcement(tx, &row)?;
-        Ok(order_output(self.order_id, update.status(), has_message))
+        reopen(tx, &row, ledger)
     }
+}
+
+impl Reportable for ReopenOrder {
+    /// The order may still be fully refunded, because an edit that raises it can only follow.
+    fn record(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+        let row = lock_order(tx, &self.order_id)?;
+        let ledger = stored_ledger::load(tx.db, &tx.request.tenant_id, &row)?;
+        reopen(tx, &row, ledger)
+    }
+}
+
+/// Reopens a locked order, and its sale.
+fn reopen(tx: &mut Tx<'_>, row: &OrderRow, ledger: Ledger) -> Result<CommandOutput, CommandError> {
+    let tenant_id = &tx.request.tenant_id;
+    let reject = |code, detail: &str| Err(Problem::about_order(code, detail, &row.order_id).into());
+
+    let is_exported = tx.has_erp && !lifecycle::was_never_exported(tx.db, tenant_id, row)?;
+    let event = LedgerEvent::State(StateEvent::Reopened { is_exported });
+    let update = Update::of_ledger(tx.db, tenant_id, row, ledger, event)?;
+
+    if row.erased_at.is_some() {
+        return reject(Code::OrderClosed, "Its personal data was erased.");
+    }
+
+    let has_cancelled_sale = is_exported && row.state().is_cancelled();
+    if has_cancelled_sale && !update.erp.reopens {
+        let detail = "This kind of ERP cannot reopen an order.";
+        return reject(Code::NotSupportedByErp, detail);
+    }
+    check_message_limit(tx, row)?;
+
+    let has_message = if is_exported {
+        update.apply(tx.db, cause(tx))?
+    } else {
+        let is_queued = export(tx, row, update.after())?;
+        update.apply_without_notice(tx.db, tx.now)?;
+        is_queued
+    };
+
+    let change = Change {
+        reopened_version: Some(row.version),
+        ..Change::default()
+    };
+    order::change(tx.db, tenant_id, row, &change, tx.now)?;
+    lifecycle::withdraw_announcement(tx, row)?;
+
+    let order_id = row.order_id.clone();
+    Ok(order_output(order_id, update.status(), has_message))
 }
 
 /// Queues the order and its money for an ERP that has never had them.

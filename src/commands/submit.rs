@@ -180,9 +180,8 @@ impl Service {
         let trace_id = request.trace_id.clone();
 
         // The API key may have been revoked since the caller was authenticated.
-        self.authenticate(&caller.key_hash, &trace_id)
-            .await?
-            .require(C::SPEC.scope)?;
+        let principal = self.authenticate(&caller.key_hash, &trace_id).await?;
+        principal.require(C::SPEC.scope)?;
 
         let parsed = parse::payload::<C>(request).await?;
 
@@ -190,6 +189,7 @@ impl Service {
         let context = RequestContext {
             tenant_id: tenant_id.clone(),
             client_id: client_id.clone(),
+            is_operator: principal.has_scope("operations:manage"),
             command: C::SPEC.name,
             key: key.clone(),
             operation_id: claim::operation_id(tenant_id, client_id, C::SPEC.name, key.as_str()),

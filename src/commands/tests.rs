@@ -53,6 +53,7 @@ fn send(db: &mut Db, body: &str) -> Result<Outcome, DbError> {
     let request = RequestContext {
         tenant_id: "t".into(),
         client_id: "c".to_owned(),
+        is_operator: false,
         command: CreateOrder::SPEC.name,
         key: IdempotencyKey::from_headers(&[b"k"]).unwrap(),
         operation_id,

@@ -56,11 +56,13 @@ pub struct RequestContext {
     pub tenant_id: TenantId,
     /// The calling application. It keeps its idempotency keys when its credentials are rotated.
     pub client_id: String,
+    /// Whether the caller's API key has an operator's scope, `operations:manage`.
+    pub is_operator: bool,
     /// The command name, such as `orders.create`.
     pub command: &'static str,
     /// Unique within the tenant, the client and the command.
     pub key: IdempotencyKey,
-    /// Derived from the four fields above by [`claim::operation_id`].
+    /// Derived from the tenant, the client, the command and the key by [`claim::operation_id`].
     pub operation_id: String,
     /// The payload: route, path parameters, preconditions and body.
     pub intent: Intent,

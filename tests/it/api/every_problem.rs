@@ -16,7 +16,7 @@ use support::database::Dialect;
 use support::http::{Caller, Response, send};
 use support::transaction::{OpenTransaction, until_waiting};
 use support::wait::caches_expire;
-use support::world::{CLIENT, World, on_either_database};
+use support::world::{CLIENT, TENANT, World, on_either_database};
 
 use crate::commands::every_command::recipes::{Call, RECIPES};
 use crate::commands::every_command::{
@@ -292,16 +292,21 @@ impl Walk {
     /// A rejected command stores only its response. A rejected read stores nothing.
     async fn reject(&mut self, operation: &Operation, code: Code, call: &Call, names: &Names) {
         let place = format!("{} {code:?}", operation.name);
+
+        // The usual client is an operator too, and so may change any order.
+        let writer;
+        let client = if code == Code::OrderOwnedByShop {
+            writer = self.world.caller(TENANT, CLIENT, &["orders:write"]);
+            &writer
+        } else {
+            &self.client
+        };
+
         let before = self.world.database().everything();
         let is_recorded = operation.command.is_some() && code.entry().storage == Storage::Stored;
         let key = format!("walk-{}-{code:?}", operation.name);
         let ask = || async {
-            let asked = request(
-                &self.client,
-                call,
-                names,
-                is_recorded.then_some(key.as_str()),
-            );
+            let asked = request(client, call, names, is_recorded.then_some(key.as_str()));
             send(asked.header("Prefer", "wait=5")).await
         };
         let first: Response = ask().await;

@@ -51,6 +51,7 @@ fn request(number: u32) -> RequestContext {
     RequestContext {
         tenant_id: TENANT.to_owned(),
         client_id: CLIENT.to_owned(),
+        is_operator: false,
         command: CreateOrder::SPEC.name,
         operation_id: claim::operation_id(TENANT, CLIENT, CreateOrder::SPEC.name, key.as_str()),
         key,

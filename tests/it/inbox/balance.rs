@@ -3,8 +3,10 @@
 use ledger::{Ledger, Stop};
 use order_service::orders::rows::order;
 use order_service::orders::stored_ledger;
+use reqwest::Method;
 use serde_json::{Value, json};
 use support::erp::{FakeErp, Step};
+use support::http::{Caller, send};
 use support::relay::{self, ManualRelay, connect_sandbox};
 use support::scripted::Scripted;
 use support::woocommerce::{CHANNEL, Woo, inbox, work};
@@ -383,6 +385,44 @@ on_either_database! {
         world.caller(TENANT, "bank", &["payments:write"]).post("/v1/refunds", "refund", &refund).await.expect(201);
         close(&world).await;
         assert_settled(&world, 15, 2);
+    }
+
+    async fn only_its_shop_and_operators_edit_release_or_reopen_an_imported_order(world: World) {
+        let shop = Woo::connect(&world);
+        connect_sandbox(&world, TENANT);
+        save(&world, &shop, &mugs(8, "processing", 2)).await;
+
+        let (clerk, order_id) = operator(&world);
+        let kiosk = world.caller(TENANT, "kiosk", &["orders:write"]);
+        let edit = json!({
+            "channel": CHANNEL, "externalOrderId": "1001", "customerId": "c", "currency": "EUR", "totals": {"gross": "20"},
+            "items": [{"lineId": "7", "sku": "MUG", "qty": 5, "total": "20"}],
+        });
+
+        // Each row starts from the order as the row before has left it.
+        let rows = [
+            (Method::PUT, "", edit, true),
+            (Method::POST, "/hold", json!({}), false),
+            (Method::POST, "/hold", json!({"onHold": false}), true),
+            (Method::POST, "/release", json!({}), true),
+            (Method::POST, "/cancel", json!({}), false),
+            (Method::POST, "/reopen", json!({}), true),
+        ];
+        for (number, (method, action, body, needs_operator)) in rows.into_iter().enumerate() {
+            let path = format!("/v1/orders/{order_id}{action}");
+            let ask = |caller: &Caller| {
+                let request = caller.command(method.clone(), &path, &number.to_string(), &body);
+                send(if method == Method::PUT { request.header("If-Match", "*") } else { request })
+            };
+
+            if needs_operator {
+                assert_eq!(ask(&kiosk).await.expect(409).error(), "OrderOwnedByShop", "{path}");
+                ask(&clerk).await.expect(200);
+            } else {
+                ask(&kiosk).await.expect(200);
+            }
+            ManualRelay::new(&world, &[]).drain(&world).await;
+        }
     }
 
     async fn a_refund_booked_by_hand_counts_and_is_never_sent(world: World) {

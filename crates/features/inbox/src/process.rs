@@ -13,6 +13,7 @@ use order_service::commands::correct_address::CorrectAddress;
 use order_service::commands::create_order::CreateOrder;
 use order_service::commands::create_payment::CreatePayment;
 use order_service::commands::create_refund::CreateRefund;
+use order_service::commands::from_shop::FromShop;
 use order_service::commands::fulfil_order::FulfilOrder;
 use order_service::commands::hold_order::HoldOrder;
 use order_service::commands::put_order::PutOrder;
@@ -481,10 +482,16 @@ impl EventJob<'_> {
 
         match command {
             InboxCommand::Create => self.submit_as::<CreateOrder>(command, request).await,
-            InboxCommand::Pay => self.submit_as::<CreatePayment>(command, request).await,
-            InboxCommand::Refund(_) => self.submit_as::<CreateRefund>(command, request).await,
+            InboxCommand::Pay => {
+                self.submit_as::<FromShop<CreatePayment>>(command, request)
+                    .await
+            }
+            InboxCommand::Refund(_) => {
+                self.submit_as::<FromShop<CreateRefund>>(command, request)
+                    .await
+            }
             InboxCommand::Replace(version) => {
-                self.submit_as::<PutOrder>(command, of_order(request, Some(version)))
+                self.submit_as::<FromShop<PutOrder>>(command, of_order(request, Some(version)))
                     .await
             }
             InboxCommand::Amend(version) => {
@@ -496,7 +503,7 @@ impl EventJob<'_> {
                     .await
             }
             InboxCommand::Reopen(_) => {
-                self.submit_as::<ReopenOrder>(command, of_order(request, None))
+                self.submit_as::<FromShop<ReopenOrder>>(command, of_order(request, None))
                     .await
             }
             InboxCommand::Fulfil(_) => {
@@ -504,7 +511,7 @@ impl EventJob<'_> {
                     .await
             }
             InboxCommand::Hold(_) | InboxCommand::Release(_) => {
-                self.submit_as::<HoldOrder>(command, of_order(request, None))
+                self.submit_as::<FromShop<HoldOrder>>(command, of_order(request, None))
                     .await
             }
             InboxCommand::WithdrawRefund(_) => {

@@ -105,6 +105,13 @@ const CONFIRMED: Step = Step::Sql(
 );
 const CANCELLED_IN_ERP: Step =
     Step::Sql("UPDATE orders SET status = 'cancelled' WHERE order_id = '{orderId}'");
+/// The inbox has imported the order of the step before from a shop, which is paused.
+const IMPORTED: Step = Step::Sql(
+    "UPDATE orders SET channel = 'imported', client_id = 'imported' WHERE order_id = '{orderId}'; \
+     INSERT INTO shops (tenant_id, channel, path, kind, secret_name, settings, key_hash, paused_at, next_poll_at, seen_until, created_at) \
+     SELECT tenant_id, channel, 'imported', 'woocommerce', 'ORDERS_SECRET_WOO', '{}', (SELECT min(key_hash) FROM api_keys), \
+     created_at, created_at, created_at, created_at FROM orders WHERE order_id = '{orderId}' ON CONFLICT DO NOTHING",
+);
 const WITH_ODOO: Step = Step::Sql("UPDATE connections SET kind = 'odoo' WHERE destination = 'erp'");
 const WITHOUT_CONNECTION: Step = Step::Sql("DELETE FROM connections WHERE destination = 'erp'");
 const SHIPPED: Step = Step::Call(post("/v1/shipments", SHIPMENT));
@@ -334,6 +341,30 @@ pub const REJECTIONS: &[Rejection] = &[
             CONFIRMED,
         ],
         put("/v1/orders/{orderId}", STANDING, OTHER_SKU),
+    ),
+    rejection(
+        "ordersPut",
+        Code::OrderOwnedByShop,
+        &[AN_ORDER, IMPORTED],
+        put("/v1/orders/{orderId}", STANDING, CHEAPER),
+    ),
+    rejection(
+        "ordersHold",
+        Code::OrderOwnedByShop,
+        &[AN_ORDER, IMPORTED],
+        post("/v1/orders/{orderId}/hold", r#"{"onHold":false}"#),
+    ),
+    rejection(
+        "ordersRelease",
+        Code::OrderOwnedByShop,
+        &[AN_ORDER, IMPORTED],
+        post("/v1/orders/{orderId}/release", "{}"),
+    ),
+    rejection(
+        "ordersReopen",
+        Code::OrderOwnedByShop,
+        &[AN_ORDER, IMPORTED],
+        post("/v1/orders/{orderId}/reopen", "{}"),
     ),
     rejection(
         "ordersHold",

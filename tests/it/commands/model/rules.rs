@@ -332,14 +332,14 @@ impl Tenant {
         let Some(order) = self.order(id).cloned() else {
             return rejected(404, "OrderNotFound", None);
         };
-        if !["accepted", "confirmed", "cancelling"].contains(&order.status) {
-            return rejected(409, "OrderClosed", Some(id));
-        }
         let reference = intent.body["reference"].as_str();
         let same =
             |payment: &Payment| payment.order == id && payment.reference.as_deref() == reference;
         if reference.is_some() && self.payments.iter().any(same) {
             return rejected(409, "DuplicatePayment", Some(id));
+        }
+        if !["accepted", "confirmed", "cancelling"].contains(&order.status) {
+            return rejected(409, "OrderClosed", Some(id));
         }
         if order.body["currency"] != intent.body["currency"] {
             return rejected(409, "CurrencyMismatch", Some(id));
