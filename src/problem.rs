@@ -158,8 +158,8 @@ catalogue! {
         "The order is closed to this command",
         "The order is rejected or cancelled, or has too many messages or reservations. See the order in 'links'.";
     Overpayment: 409, No, Stored,
-        "The payment exceeds what the customer owes",
-        "Check the amounts against 'detail'. Then use a new idempotency key, because this response is stored.";
+        "The payment exceeds what the customer owes, and may be a retry",
+        "Check the amounts against 'detail'. Give every payment a reference, and an excess is recorded. Use a new idempotency key, because this response is stored.";
     DuplicatePayment: 409, No, Stored,
         "The order already has a payment with this reference",
         "No action is needed: see the payment in 'links'. A different payment needs a different reference.";

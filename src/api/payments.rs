@@ -33,9 +33,13 @@ use crate::problem::{Code, Links};
 /// `reference` is permanently unique per order, whatever the idempotency key. A payment without one
 /// is protected against duplicates only for as long as its key is retained.
 ///
-/// If the order has `totals.gross`, a payment cannot exceed what the customer owes according to its
-/// `balance` (`Overpayment`). A rejected or cancelled order accepts no payments (`OrderClosed`). A
-/// `cancelling` order does, because the ERP may decline the cancellation.
+/// Money that has moved is recorded, even if it exceeds what the customer owes, or the order is
+/// cancelled. The order then gets an issue, and the refund of an excess credits nothing.
+///
+/// That takes a `reference` on this payment and on all earlier ones, none of which may have been
+/// booked by hand. Otherwise such a payment may be a retry under a new key, and is rejected with
+/// `Overpayment` or `OrderClosed`. An order that the ERP has rejected accepts no payments
+/// (`OrderClosed`).
 #[utoipa::path(
     post,
     path = "/v1/payments",

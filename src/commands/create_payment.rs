@@ -1,16 +1,22 @@
 //! `payments.create`: records a full or partial payment. The payment, the order's paid amount and
 //! the outbox message for the ERP commit together.
+//!
+//! Money that has moved is recorded, even if the order does not expect it. Such a payment is
+//! rejected only if it may be a retry under a new key.
 
 use ledger::{Ledger, LedgerEvent};
 use model::body::Body;
+use rust_decimal::Decimal;
 
 use super::from_shop::Reportable;
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order};
+use crate::db::DbError;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::orders::rows::order::OrderRow;
+use crate::orders::rows::order::booked_by_hand::ManualKind;
 use crate::orders::rows::payment::{self, Payment, PaymentRow};
 use crate::orders::{Update, stored_ledger};
 use crate::problem::{Code, Links, Problem};
@@ -39,9 +45,17 @@ impl Command for CreatePayment {
         self.reject_duplicate(tx, &order)?;
 
         let ledger = stored_ledger::load(tx.db, &tx.request.tenant_id, &order)?;
-        self.reject_unexpected(&order, &ledger)?;
+        let exceeded_limit = self.exceeded_limit(&ledger);
 
-        self.store(tx, &order, ledger, LedgerEvent::Paid)
+        let payment_id = new_payment_id();
+        let event = match exceeded_limit {
+            Some(_) => LedgerEvent::Overpaid(payment_id.clone(), self.0.clone()),
+            None => LedgerEvent::Paid(payment_id.clone(), self.0.clone()),
+        };
+        let update = Update::of_ledger(tx.db, &tx.request.tenant_id, &order, ledger, event)?;
+        self.reject_possible_retry(tx, &order, exceeded_limit)?;
+
+        self.store(tx, &order, payment_id, &update)
     }
 }
 
@@ -55,8 +69,11 @@ impl Reportable for CreatePayment {
         let order = lock_order(tx, &OrderId::from(&self.0.order_id))?;
         self.reject_duplicate(tx, &order)?;
 
-        let ledger = stored_ledger::load(tx.db, &tx.request.tenant_id, &order)?;
-        self.store(tx, &order, ledger, LedgerEvent::Paid)
+        let payment_id = new_payment_id();
+        let event = LedgerEvent::Paid(payment_id.clone(), self.0.clone());
+        let update = Update::new(tx.db, &tx.request.tenant_id, &order, event)?;
+
+        self.store(tx, &order, payment_id, &update)
     }
 }
 
@@ -80,36 +97,63 @@ impl CreatePayment {
         Err(Problem { links, ..problem }.into())
     }
 
-    /// Rejects a payment of a cancelled order, and one that exceeds what is unpaid.
-    fn reject_unexpected(&self, order: &OrderRow, ledger: &Ledger) -> Result<(), Problem> {
-        let reject =
-            |code, detail: String| Err(Problem::about_order(code, detail, &order.order_id));
-
-        if order.state().is_cancelled() {
-            let detail = "The order is cancelled; it accepts no payments.";
-            return reject(Code::OrderClosed, detail.to_owned());
-        }
-
-        let unpaid = ledger.balance().payable();
-        if let Some(unpaid) = unpaid.filter(|unpaid| self.0.amount > *unpaid) {
-            let (unpaid, currency) = (unpaid.normalize(), &self.0.currency);
-            let detail = format!("Only {unpaid} {currency} of the order's total is unpaid.");
-            return reject(Code::Overpayment, detail);
-        }
-        Ok(())
+    /// What is unpaid of the order, if this payment is more than that.
+    fn exceeded_limit(&self, ledger: &Ledger) -> Option<Decimal> {
+        let unpaid = ledger.payable_by(&self.0)?;
+        (self.0.amount > unpaid).then_some(unpaid)
     }
 
-    /// Stores the payment and queues it for the ERP, unless the ledger rejects its `event`.
+    /// Rejects a payment that the order does not expect, unless that payment is certainly new.
+    fn reject_possible_retry(
+        &self,
+        tx: &mut Tx<'_>,
+        order: &OrderRow,
+        exceeded_limit: Option<Decimal>,
+    ) -> Result<(), CommandError> {
+        let (code, reason) = if order.state().is_cancelled() {
+            (Code::OrderClosed, "The order is cancelled".to_owned())
+        } else if let Some(unpaid) = exceeded_limit {
+            let (unpaid, currency) = (unpaid.normalize(), &order.currency);
+            let reason = format!("Only {unpaid} {currency} of the order's total is unpaid");
+            (Code::Overpayment, reason)
+        } else {
+            return Ok(());
+        };
+
+        if !self.may_be_retry(tx, order)? {
+            return Ok(());
+        }
+
+        let detail = format!(
+            "{reason}. This payment or an earlier one has no reference, so this one may be a retry."
+        );
+        Err(Problem::about_order(code, detail, &order.order_id).into())
+    }
+
+    /// Whether the order may have this payment already. Only references tell two payments apart, and
+    /// a payment that was booked by hand has none.
+    fn may_be_retry(&self, tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, DbError> {
+        if self.0.reference.is_none() {
+            return Ok(true);
+        }
+
+        let bookings = order.manual_bookings()?;
+        if bookings.iter().any(|one| one.kind == ManualKind::Payment) {
+            return Ok(true);
+        }
+
+        let earlier = payment::of_order(tx.db, &tx.request.tenant_id, &order.order_id)?;
+        Ok(earlier.iter().any(|payment| payment.reference.is_none()))
+    }
+
+    /// Stores the payment, applies its `update`, and queues it for the ERP.
     fn store(
         &self,
         tx: &mut Tx<'_>,
         order: &OrderRow,
-        ledger: Ledger,
-        event: fn(String, Payment) -> LedgerEvent,
+        payment_id: String,
+        update: &Update<'_>,
     ) -> Result<CommandOutput, CommandError> {
-        let payment_id = format!("pay_{}", uuid::Uuid::now_v7().simple());
-        let event = event(payment_id.clone(), self.0.clone());
-        let update = Update::of_ledger(tx.db, &tx.request.tenant_id, order, ledger, event)?;
         check_message_limit(tx, order)?;
 
         let row = PaymentRow {
@@ -135,6 +179,10 @@ impl CreatePayment {
             has_message,
         })
     }
+}
+
+fn new_payment_id() -> String {
+    format!("pay_{}", uuid::Uuid::now_v7().simple())
 }
 
 /// The path of a payment.

@@ -4,6 +4,7 @@
 use model::body::{Body, Text, Violations, code};
 use model::json::Json;
 
+use super::reverse_payment::take_back_duplicate;
 use super::{Command, Method, Spec, audit, cause, lock_order};
 use crate::access::audit_log::{self, Entry};
 use crate::connections::connectors;
@@ -253,11 +254,13 @@ impl ResolveIssue {
         apply(tx, question, IssueResolution::Answer(answer))?;
         audit(tx, "answer", &order.order_id, Some(answer.label()), reason)?;
 
-        let has_message = if let Some(update) = update {
-            update.apply(tx.db, cause(tx))?
-        } else {
-            review(tx.db, tenant_id, &order)?;
-            false
+        let has_message = match update {
+            Some(update) if answer == Answer::OnlyOnce => take_back_duplicate(tx, &order, &update)?,
+            Some(update) => update.apply(tx.db, cause(tx))?,
+            None => {
+                review(tx.db, tenant_id, &order)?;
+                false
+            }
         };
 
         Ok(CommandOutput {

@@ -8,13 +8,15 @@ use model::payment::Reversal;
 
 use super::create_payment::payment_path;
 use super::{Command, Method, Spec, cause, lock_order};
+use crate::db::DbError;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
+use crate::issues::of_erp;
 use crate::orders::rows::order::OrderRow;
 use crate::orders::rows::order::reversals::{self, StoredReversal};
 use crate::orders::rows::payment;
-use crate::orders::{Update, stored_ledger};
+use crate::orders::{Update, duplicate_payment, lifecycle, stored_ledger};
 use crate::problem::{Code, Problem};
 
 /// The path parameter that names the payment.
@@ -72,8 +74,7 @@ pub(super) fn reverse(
     payment_id: Option<&str>,
     reversal: &Reversal,
 ) -> Result<bool, CommandError> {
-    let request = tx.request;
-    let tenant_id = &request.tenant_id;
+    let tenant_id = &tx.request.tenant_id;
     check_digits(reversal, order)?;
 
     let ledger = stored_ledger::load(tx.db, tenant_id, order)?;
@@ -89,6 +90,45 @@ pub(super) fn reverse(
         return Err(Problem::about_order(Code::ReversalTooHigh, detail, &order.order_id).into());
     }
 
+    store(tx, order, payment_id, reversal)?;
+    Ok(update.apply(tx.db, cause(tx))?)
+}
+
+/// Applies the `update` that reverses a payment which has never arrived. Returns whether a message
+/// was queued.
+pub(super) fn take_back_duplicate(
+    tx: &mut Tx<'_>,
+    order: &OrderRow,
+    update: &Update<'_>,
+) -> Result<bool, DbError> {
+    let tenant_id = &tx.request.tenant_id;
+    let LedgerEvent::PaymentReversed(payment, reversal) = update.event() else {
+        let bug = "a duplicate payment is taken back by a reversal";
+        return Err(DbError::Bug(bug.to_owned()));
+    };
+
+    store(tx, order, payment.id.as_deref(), reversal)?;
+    let has_message = update.apply(tx.db, cause(tx))?;
+
+    let erp_keeps_payment = tx.has_erp
+        && !update.erp.reverses_payments
+        && !lifecycle::was_never_exported(tx.db, tenant_id, order)?;
+    if erp_keeps_payment {
+        let issue = duplicate_payment::cancel_by_hand(payment, update.after());
+        of_erp::update(tx.db, tenant_id, order, |issues| issues.raise(issue))?;
+    }
+
+    Ok(has_message)
+}
+
+/// Adds a reversal to the row of a locked order.
+fn store(
+    tx: &mut Tx<'_>,
+    order: &OrderRow,
+    payment_id: Option<&str>,
+    reversal: &Reversal,
+) -> Result<(), DbError> {
+    let request = tx.request;
     let stored = StoredReversal {
         payment_id: payment_id.map(str::to_owned),
         client_id: request.client_id.clone(),
@@ -96,9 +136,8 @@ pub(super) fn reverse(
         document: reversal.to_json().to_string(),
         created_at: tx.now,
     };
-    reversals::add(tx.db, tenant_id, order, stored)?;
 
-    Ok(update.apply(tx.db, cause(tx))?)
+    reversals::add(tx.db, &request.tenant_id, order, stored)
 }
 
 /// A reversal names no currency, so only its order shows how many decimals its amount may have.

@@ -166,6 +166,9 @@ fn classify(code: IssueCode) -> IssueClass {
         C::GoodsStopped    => (Ledger, Permanent, Alert, &[]),
         C::GoodsReturned   => (Ledger, Accepts,   Alert, &[]),
 
+        // A payment that exceeds the total
+        C::PaymentMayBeDuplicate => (Ledger, Permanent, Alert, &[]),
+
         // The goods of a refund
         C::RefundedGoodsUnclear => (Ledger, Permanent, Alert, &[]),
 

@@ -86,6 +86,8 @@ text_enum! {
         RefundDeleted = "refund_deleted",
         /// The customer has paid for something that will not be shipped.
         PaidNotRefunded = "paid_not_refunded",
+        /// A question: has the money of a payment that exceeds the order's total really arrived?
+        PaymentMayBeDuplicate = "payment_may_be_duplicate",
         /// The order's total was raised after its payment, and the rest is unpaid.
         PaymentDue = "payment_due",
         /// A payment was reversed, and the customer owes that money again.

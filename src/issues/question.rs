@@ -21,6 +21,10 @@ model::token_enum! {
         SameMoney = "same_money",
         /// The customer has got both the refund and the reversal.
         SeparateMoney = "separate_money",
+        /// The excess payment has really arrived, so the customer is to get the excess back.
+        Twice = "twice",
+        /// The excess payment only repeats an earlier one, and is taken back.
+        OnlyOnce = "only_once",
         /// The refund is for pieces that the customer has received, so the rest still ships.
         Shipped = "shipped",
         /// The refund is for pieces that have not left, and they are not shipped.
@@ -40,6 +44,8 @@ impl Answer {
             Answer::NotReturned => "Not returned",
             Answer::NeverReturned => "It will not be returned",
             Answer::SameMoney => "The same money",
+            Answer::Twice => "It has arrived twice",
+            Answer::OnlyOnce => "Only once: take this payment back",
             Answer::Shipped => "For delivered goods: ship the rest",
             Answer::Unshipped => "For goods that have not left",
             Answer::SeparateMoney => "The customer has got both",
@@ -58,6 +64,7 @@ impl IssueCode {
             IssueCode::RefundReturnUnknown => &[A::Dashboard, A::Bank, A::NotReturned],
             IssueCode::RefundNotReturned => &[A::Dashboard, A::Bank, A::NeverReturned],
             IssueCode::RefundMayBeReversal => &[A::SameMoney, A::SeparateMoney],
+            IssueCode::PaymentMayBeDuplicate => &[A::Twice, A::OnlyOnce],
             IssueCode::RefundedGoodsUnclear => &[A::Shipped, A::Unshipped],
             IssueCode::PricesWaiting => &[A::Approve],
             _ => &[],

@@ -376,6 +376,13 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "The customer has paid for something that is not delivered{amount}.",
             "",
         ),
+        C::PaymentMayBeDuplicate => (
+            "With the further payment {value}{amount}, the customer has paid more than the order \
+             costs.",
+            "The shop may have reported the same money twice, so refund nothing yet. Look the \
+             order's payments up with your payment provider or bank. Has the money really arrived \
+             twice?",
+        ),
         C::PaymentDue => (
             "The order was raised after its payment, and the rest is unpaid{amount}.",
             "Collect the rest, and record it as a further payment. If you choose Done instead, the \

@@ -11,7 +11,7 @@ use model::money::{Currency, exact};
 use model::order::diff::{self, ChangedField, OrderChange};
 use rust_decimal::Decimal;
 
-use super::money_issues;
+use super::{duplicate_payment, money_issues};
 use crate::issues::{Issue, IssueCode, IssueList, IssueState, OrderForm};
 
 /// The subject of [`IssueCode::CancelRejected`] if an operator, and not the shop, has cancelled.
@@ -48,7 +48,7 @@ pub fn decide(
     let after = before.apply(event)?;
 
     // A payment stops the goods if it shows that the order was raised after it had been made.
-    let is_payment = matches!(event, LedgerEvent::Paid(..));
+    let is_payment = matches!(event, LedgerEvent::Paid(..) | LedgerEvent::Overpaid(..));
     let stop_has_begun = before.stop().is_none() && after.stop().is_some();
 
     Ok(OrderDecision {
@@ -88,7 +88,7 @@ fn own_message(before: &Ledger, event: &LedgerEvent, erp: Capabilities) -> Optio
             let ships_more = *goods == RefundedGoods::Shipped;
             (ships_more && erp.amends).then_some(MessageType::OrderAmended)
         }
-        LedgerEvent::Paid(..) => Some(MessageType::PaymentReceived),
+        LedgerEvent::Paid(..) | LedgerEvent::Overpaid(..) => Some(MessageType::PaymentReceived),
         // The ERP cannot be told of the reversal of a payment that staff have booked by hand.
         LedgerEvent::PaymentReversed(payment, _) => {
             let is_sent = erp.reverses_payments && payment.id.is_some();
@@ -189,7 +189,7 @@ fn change_by_hand(
     // The message of a payment releases the goods. If the wait for the payment ends in another way,
     // for example by a switch to cash on delivery, only a release does.
     let wait_has_ended = before.awaits_payment() && !after.awaits_payment();
-    let is_payment = matches!(event, LedgerEvent::Paid(..));
+    let is_payment = matches!(event, LedgerEvent::Paid(..) | LedgerEvent::Overpaid(..));
     if wait_has_ended && !is_payment && !erp.holds && before.state().is_in_erp() {
         let payment = before.order().payment.as_ref();
         let old_method = payment.and_then(|payment| payment.method.clone());
@@ -304,8 +304,8 @@ pub fn on_amended(issues: &mut IssueList, erp: Capabilities, applied: MessageTyp
             return changes.is_empty();
         }
 
-        // No message says how a refund's money went back.
-        if changes.iter().any(is_of_payout) {
+        // No message corrects money that the ERP has booked.
+        if changes.iter().any(is_of_money) {
             return false;
         }
 
@@ -349,10 +349,10 @@ pub fn hold_not_applied(reason: &str) -> Issue {
         .detail(reason)
 }
 
-/// Whether a change is one of the money that a refund has moved.
+/// Whether a change is one of the money that a payment or a refund has moved.
 #[must_use]
-pub fn is_of_payout(change: &OrderChange) -> bool {
-    change.field == ChangedField::Payout
+pub fn is_of_money(change: &OrderChange) -> bool {
+    matches!(change.field, ChangedField::Payment | ChangedField::Payout)
 }
 
 /// Whether a change is one of a quantity, a price or the total.
@@ -447,6 +447,7 @@ pub fn review(issues: &mut IssueList, ledger: &Ledger, erp: Capabilities) {
     let unclear_refunds = super::questions::about_refunded_goods(ledger);
     issues.replace(&[IssueCode::RefundedGoodsUnclear], unclear_refunds);
 
+    duplicate_payment::review(issues, ledger);
     money_issues::review(issues, ledger, where_goods_are(ledger, erp));
     issues.set(IssueCode::PaidNotRefunded, refund_due(issues, ledger));
     issues.set(IssueCode::PaymentDue, payment_due(ledger, erp));
@@ -566,6 +567,11 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
         return Some(question.clone());
     }
 
+    // Nobody should refund money that may never have arrived.
+    if issues.has_open(&[IssueCode::PaymentMayBeDuplicate]) {
+        return None;
+    }
+
     let owed = ledger.refund_due()?;
 
     // Refunds that wait in an open issue have already reached the customer. So have those that the
@@ -587,8 +593,8 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
     }
 
     if !ledger.state().is_cancelled() {
-        let detail =
-            "The order was reduced after its payment. Which of these is true of that money?";
+        let detail = "The order was reduced after its payment, or was paid too much. Which of \
+                      these is true of that money?";
         return Some(issue.detail(detail).choices(&[REFUND, RETURNED]));
     }
 

@@ -7,6 +7,7 @@
 
 pub mod backfill;
 pub mod decision;
+pub mod duplicate_payment;
 pub mod erase;
 pub mod history;
 pub mod lifecycle;

@@ -4,6 +4,7 @@
 use ledger::{Ledger, LedgerEvent, RefundedGoods};
 use model::refund::ReturnedVia;
 
+use super::duplicate_payment;
 use crate::issues::{Answer, Issue, IssueCode};
 
 /// The event that an operator causes by giving this answer. `None` if the answer only confirms what
@@ -17,7 +18,8 @@ pub fn event_of_answer(question: &Issue, answer: Answer) -> Option<LedgerEvent> 
         Answer::NotReturned | Answer::SameMoney => {
             Some(refund_returned(question, ReturnedVia::NotAtAll))
         }
-        Answer::NeverReturned | Answer::SeparateMoney | Answer::Approve => None,
+        Answer::OnlyOnce => duplicate_payment::reversal(question),
+        Answer::NeverReturned | Answer::SeparateMoney | Answer::Twice | Answer::Approve => None,
         Answer::Shipped => refund_assigned(question, RefundedGoods::Shipped),
         Answer::Unshipped => refund_assigned(question, RefundedGoods::Unshipped),
     }

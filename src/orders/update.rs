@@ -12,7 +12,7 @@ use ledger::{Ledger, LedgerEvent, LedgerRejection, OrderState, StateEvent};
 use super::decision::{self, OrderDecision};
 use super::rows::order::{self, OrderRow, Status};
 use super::rows::{order_check, refund};
-use super::{money_issues, restate, stored_ledger};
+use super::{duplicate_payment, money_issues, restate, stored_ledger};
 use crate::connections::connectors;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
@@ -85,6 +85,12 @@ impl<'a> Update<'a> {
             Err(CommandError::Rejected(_)) => Ok(None),
             Err(CommandError::Db(error)) => Err(error),
         }
+    }
+
+    /// The event that the ledger has accepted.
+    #[must_use]
+    pub fn event(&self) -> &LedgerEvent {
+        &self.event
     }
 
     /// The ledger before the event.
@@ -172,7 +178,10 @@ impl<'a> Update<'a> {
                 reversal,
                 order,
             }),
-            (LedgerEvent::Paid(payment_id, payment), _) => Ok(Notice::PaymentReceived {
+            (
+                LedgerEvent::Paid(payment_id, payment) | LedgerEvent::Overpaid(payment_id, payment),
+                _,
+            ) => Ok(Notice::PaymentReceived {
                 payment_id,
                 payment,
                 released_order: releases_hold.then_some(order),
@@ -221,6 +230,7 @@ impl<'a> Update<'a> {
                 decision::ask_operator(issues, issue);
             }
             decision::check_repayment(issues, &self.event, after);
+            duplicate_payment::on_event(issues, &self.event, &self.before);
             money_issues::on_event(issues, &self.event, after);
             decision::review(issues, after, self.erp);
         })
@@ -348,7 +358,7 @@ fn explain_wrong_state(state: OrderState, event: &LedgerEvent) -> (Code, String)
             format!("The order is already {status}."),
         ),
 
-        LedgerEvent::Paid(..) => (
+        LedgerEvent::Paid(..) | LedgerEvent::Overpaid(..) => (
             Code::OrderClosed,
             format!("The order is {status}; it accepts no payments."),
         ),

@@ -9,7 +9,7 @@ use ledger::sale::Sale;
 use ledger::{DocumentKind, Ledger, LedgerEvent, RefundedGoods, ReversedPayment, StateEvent};
 use model::body::Body;
 use order_service::issues::{Answer, Issue, IssueCode, IssueList, OrderForm};
-use order_service::orders::{decision, questions};
+use order_service::orders::{decision, duplicate_payment, questions};
 use serde_json::{Value, json};
 
 pub fn read<T: Body>(body: &Value) -> T {
@@ -52,6 +52,11 @@ fn event(text: &str) -> LedgerEvent {
             let mut payment = money(amount);
             payment["method"] = json!("card");
             LedgerEvent::Paid("p".to_owned(), read(&payment))
+        }
+        ["overpay", amount] => {
+            let mut payment = money(amount);
+            (payment["method"], payment["reference"]) = (json!("card"), json!("again"));
+            LedgerEvent::Overpaid("p".to_owned(), read(&payment))
         }
         ["refund", amount] => LedgerEvent::Refunded("r".to_owned(), read(&money(amount))),
         ["refund", amount, "mug"] => {
@@ -316,6 +321,35 @@ fn issues_after(events: &str) -> Vec<Issue> {
     let mut issues = IssueList::default();
     decision::review(&mut issues, &ledger(events), Capabilities::ALL);
     issues.0.into_iter().map(|(issue, _)| issue).collect()
+}
+
+#[test]
+fn an_excess_payment_is_a_question_for_as_long_as_it_may_repeat_another() {
+    use IssueCode::{PaidNotRefunded, PaymentMayBeDuplicate};
+
+    for (events, expected) in [
+        ("pay 30, overpay 30", &[PaymentMayBeDuplicate][..]),
+        ("pay 20, overpay 20", &[PaymentMayBeDuplicate]),
+        ("pay 30, overpay 30, refund 10", &[PaymentMayBeDuplicate]),
+        ("pay 30, overpay 30, cancel", &[PaymentMayBeDuplicate]),
+        ("pay 30, overpay 30, refund 30", &[]),
+        ("pay 30, overpay 30, reverse 30", &[]),
+        ("pay 30, overpay 30, reverse 10", &[PaidNotRefunded]),
+        ("pay 30, overpay 30, cancel, refund 30", &[PaidNotRefunded]),
+        // No earlier payment stands that this one could repeat.
+        ("overpay 40", &[PaidNotRefunded]),
+        ("pay 30, reverse 30, overpay 40", &[PaidNotRefunded]),
+    ] {
+        let (mut ledger, mut issues) = (ledger(""), IssueList::default());
+        for event in events.split(", ").map(event) {
+            duplicate_payment::on_event(&mut issues, &event, &ledger);
+            ledger = ledger.apply(&event).expect("the event can happen");
+            decision::review(&mut issues, &ledger, Capabilities::ALL);
+        }
+
+        let codes: Vec<IssueCode> = issues.0.iter().map(|(issue, _)| issue.code).collect();
+        assert_eq!(codes, expected, "{events}");
+    }
 }
 
 #[test]

@@ -117,7 +117,8 @@ on_both_databases! {
 
         let over = pay(&teller, "p2", &order_id, "9.91", None).await.expect(409);
         assert_eq!(over.error(), "Overpayment");
-        assert_eq!(over.json()["detail"], "Only 9.9 EUR of the order's total is unpaid.");
+        assert_eq!(over.json()["detail"], "Only 9.9 EUR of the order's total is unpaid. \
+            This payment or an earlier one has no reference, so this one may be a retry.");
         assert_eq!(over.json()["links"]["order"], format!("/v1/orders/{order_id}"));
         // A payment that is told twice is a duplicate, though it would be too much too.
         let twice = pay(&teller, "p3", &order_id, "30", Some("pi_1")).await.expect(409);
@@ -185,25 +186,51 @@ on_both_databases! {
         assert_eq!(world.count("payments"), 5);
     }
 
-    async fn a_cancelling_order_accepts_payments_and_a_closed_one_does_not(world: World) {
+    async fn an_unexpected_payment_is_recorded_unless_it_may_be_a_retry(world: World) {
+        const BY_HAND: &str = r#"booked_by_hand = '[{"kind":"payment","subject":"","amount":"9","currency":"EUR","paid_at":null}]'"#;
+        const ASKS: &str = "payment_may_be_duplicate";
+        const OWES: &str = "paid_not_refunded";
+        let (first, new) = (Some("pi_1"), Some("pi_2"));
+
+        // The earlier payments of an order of 9, a change of its row, the new payment, and the error or the issue.
+        let rows: [(&[Option<&str>], _, _, _, _); 14] = [
+            (&[first], "status = 'confirmed'", "9", new, ASKS),
+            (&[first], "status = 'cancelled'", "9", new, ASKS),
+            (&[], "status = 'confirmed'", "10", new, OWES),
+            (&[], "status = 'cancelled'", "9", new, OWES),
+            (&[], "status = 'cancelled'", "10", new, OWES),
+            (&[], "status = 'cancelling'", "9", None, ""),
+            (&[first], "status = 'confirmed'", "9", None, "Overpayment"),
+            (&[None], "status = 'confirmed'", "9", new, "Overpayment"),
+            (&[], BY_HAND, "9", new, "Overpayment"),
+            (&[], "status = 'cancelling'", "10", None, "Overpayment"),
+            (&[], "status = 'cancelled'", "9", None, "OrderClosed"),
+            (&[None], "status = 'cancelled'", "9", new, "OrderClosed"),
+            (&[], "status = 'rejected'", "9", new, "OrderClosed"),
+            (&[first], "status = 'cancelled'", "9", first, "DuplicatePayment"),
+        ];
+
         let teller = teller(&world);
-        let order_id = order(&world, "o1", "9").await;
-        for (status, expected) in [("rejected", 409), ("cancelled", 409), ("cancelling", 201), ("confirmed", 201)] {
-            world.database().execute(&format!("UPDATE orders SET status = '{status}'"));
-            let answer = pay(&teller, status, &order_id, "1", None).await.expect(expected);
-            assert!(expected == 201 || answer.error() == "OrderClosed", "{}", answer.text());
+        for (number, (earlier, change, amount, reference, expected)) in rows.into_iter().enumerate() {
+            let order_id = order(&world, &format!("o{number}"), "9").await;
+            for reference in earlier {
+                pay(&teller, &format!("earlier{number}"), &order_id, "9", *reference).await.expect(201);
+            }
+            world.database().execute(&format!("UPDATE orders SET {change} WHERE order_id = '{order_id}'; DELETE FROM issues"));
+
+            let answer = pay(&teller, &format!("p{number}"), &order_id, amount, reference).await;
+
+            let mut outcome: Vec<Value> = world.rows("SELECT code FROM issues").iter().map(|row| row["code"].clone()).collect();
+            let is_recorded = answer.status == 201;
+            if !is_recorded {
+                outcome.push(json!(answer.error()));
+            }
+            let outcome: Vec<&str> = outcome.iter().filter_map(Value::as_str).collect();
+            assert_eq!(outcome.join(" "), expected, "row {number}");
+
+            let payments = world.rows(&format!("SELECT payment_id FROM payments WHERE order_id = '{order_id}'"));
+            assert_eq!(payments.len(), earlier.len() + usize::from(is_recorded), "row {number}");
         }
-        assert_eq!(world.count("payments"), 2);
-    }
-
-    async fn a_client_cannot_overpay_an_order_that_is_being_cancelled(world: World) {
-        let teller = teller(&world);
-        let order_id = order(&world, "o1", "9").await;
-        world.database().execute("UPDATE orders SET status = 'cancelling'");
-
-        let answer = pay(&teller, "p1", &order_id, "10", None).await;
-        assert_eq!(answer.error(), "Overpayment");
-        assert_eq!(world.count("payments"), 0);
     }
 
     async fn a_payment_is_visible_only_to_its_tenant_and_scope(world: World) {

@@ -47,8 +47,7 @@ impl Fixture {
             .expect(201)
             .json();
         let order_id = created["orderId"].as_str().expect("an id").to_owned();
-        let payment =
-            json!({"orderId": order_id, "amount": 30, "currency": "EUR", "method": "card"});
+        let payment = json!({"orderId": order_id, "amount": 30, "currency": "EUR", "method": "card", "reference": "pi_1"});
         shop.post("/v1/payments", "payment", &payment)
             .await
             .expect(201);
@@ -239,6 +238,23 @@ on_both_databases! {
         fixture.operator.post(&path, &form).await.expect(303);
         assert_eq!(world.count("issues WHERE state = 'open'"), 0);
         assert_shows(&fixture.operator.page("/desk/audit-log").await, &["question answered: It will not be returned"]);
+    }
+
+    async fn a_payment_that_was_reported_twice_is_taken_back_with_one_button(world: World) {
+        let fixture = Fixture::new(&world).await;
+        let again = json!({"orderId": fixture.order_id, "amount": 30, "currency": "EUR", "method": "card", "reference": "ch_1"});
+        fixture.shop.post("/v1/payments", "again", &again).await.expect(201);
+        let issues = fixture.operator.page("/desk/issues").await;
+        assert_shows(&issues, &["the further payment ch_1 (30.00 EUR)", "Has the money really arrived twice?"]);
+        assert_eq!(values(&issues, "answer"), ["twice", "only_once"]);
+
+        let path = format!("/desk/issues/{}/resolve", values(&issues, "issue")[0]);
+        let form = [("key", "once"), ("outcome", "answer"), ("answer", "only_once")];
+        fixture.operator.post(&path, &form).await.expect(303);
+
+        assert_shows(&fixture.page().await, &["Payment reversed: 30.00 EUR", "has arrived only once"]);
+        assert_eq!(fixture.balance().await["netPaid"], "30");
+        assert_eq!(world.count("issues WHERE state = 'open'"), 0);
     }
 
     async fn closing_another_issue_of_the_order_accepts_no_underpayment(world: World) {

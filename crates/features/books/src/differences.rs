@@ -218,9 +218,9 @@ fn explains(cause: &Issue, difference: IssueCode) -> bool {
             return difference == IssueCode::DeliveryDiffers;
         }
 
-        // Net paid differs until staff have corrected the payout by hand.
+        // Net paid differs until staff have corrected the payment or the payout by hand.
         if difference == IssueCode::PaymentDiffers {
-            return changes.iter().any(decision::is_of_payout);
+            return changes.iter().any(decision::is_of_money);
         }
 
         // A rejected change of an address, for example, moves no quantity and no amount.

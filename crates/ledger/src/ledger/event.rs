@@ -22,6 +22,9 @@ pub enum LedgerEvent {
     Amended(Box<Order>),
     /// The customer makes the payment with this id.
     Paid(String, Payment),
+    /// Like [`LedgerEvent::Paid`], for a payment that is known to be new although it exceeds what
+    /// is unpaid, such as a second charge. The customer is owed the excess.
+    Overpaid(String, Payment),
     /// This payment is taken back, in full or in part.
     PaymentReversed(ReversedPayment, Reversal),
     /// An operator allows an underpaid order to ship without the amount that is unpaid now.
@@ -83,7 +86,8 @@ impl Ledger {
             LedgerEvent::State(event) => next.state = self.state.apply(*event)?,
             LedgerEvent::Replaced(order) => next.replace(order)?,
             LedgerEvent::Amended(order) => next.amend(order)?,
-            LedgerEvent::Paid(_, payment) => next.add_payment(payment)?,
+            LedgerEvent::Paid(_, payment) => next.add_payment_that_fits(payment)?,
+            LedgerEvent::Overpaid(_, payment) => next.add_payment(payment)?,
             LedgerEvent::PaymentReversed(payment, reversal) => {
                 next.add_reversal(payment, reversal)?;
             }
@@ -170,29 +174,48 @@ impl Ledger {
         self.repay_overpayment_from_credits();
     }
 
+    /// The highest amount that this payment can have without overpaying the order. `None` if the
+    /// order has no total, which means no limit.
+    #[must_use]
+    pub fn payable_by(&self, payment: &Payment) -> Option<Decimal> {
+        // The payment's date can show that refunds have moved money, which raises what is unpaid.
+        let mut corrected = self.clone();
+        corrected.unwaive_refunds_made_after(payment.paid_at, payment.amount);
+
+        corrected.balance().payable()
+    }
+
     /// Adds a payment, unless it is higher than what is known to be unpaid.
+    fn add_payment_that_fits(&mut self, payment: &Payment) -> Result<(), LedgerRejection> {
+        // Edits do not reach an order that is cancelled or being cancelled, so its total may be out
+        // of date. The order costs 30 here, but the shop has raised it to 70, and the customer has
+        // paid that. The first payment therefore counts as the whole price, whatever its amount.
+        let may_exceed_total = !self.state.is_active() && self.paid.is_zero();
+        let payable = self.payable_by(payment);
+
+        // A wrong state or currency is reported before a wrong amount.
+        self.add_payment(payment)?;
+
+        match payable {
+            Some(unpaid) if payment.amount > unpaid && !may_exceed_total => {
+                Err(LedgerRejection::Overpayment(unpaid))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Adds a payment of any amount.
     fn add_payment(&mut self, payment: &Payment) -> Result<(), LedgerRejection> {
         if !self.state.takes_payments() {
             return Err(LedgerRejection::WrongState(self.state));
         }
         self.check_currency(&payment.currency)?;
 
-        // This comes before the check of the amount, because it raises what is unpaid.
         self.unwaive_refunds_made_after(payment.paid_at, payment.amount);
-
-        // Edits do not reach an order that is cancelled or being cancelled, so its total may be out
-        // of date. The order costs 30 here, but the shop has raised it to 70, and the customer has
-        // paid that. The first payment therefore counts as the whole price, whatever its amount.
-        let may_total_be_outdated = !self.state.is_active();
-        let may_exceed_total = may_total_be_outdated && self.paid.is_zero();
-        if let Some(unpaid) = self.balance().payable()
-            && payment.amount > unpaid
-            && !may_exceed_total
-        {
-            return Err(LedgerRejection::Overpayment(unpaid));
-        }
         self.paid += payment.amount;
 
+        // The payment of a cancelled order is its whole price, which the shop may have lowered.
+        let may_total_be_outdated = !self.state.is_active();
         if may_total_be_outdated && !self.balance().is_paid() {
             self.was_paid_in_full = true;
         }
@@ -242,7 +265,7 @@ impl Ledger {
             return Err(LedgerRejection::RefundTooHigh(refundable));
         }
 
-        let mut entry = self.split_refund(Some(id.to_owned()), refund.clone());
+        let mut entry = self.split_new_refund(id, refund);
         self.set_surplus_pieces_aside(&mut entry.split);
         self.assign_credited_pieces(&mut entry.split);
         self.refunds.push(entry);

@@ -106,6 +106,13 @@ impl Ledger {
         Some(due)
     }
 
+    /// Whether the customer has paid more than the order costs, beyond rounding, and has not got
+    /// that back. A cancellation does not make an order overpaid.
+    #[must_use]
+    pub fn is_overpaid(&self) -> bool {
+        self.balance().overpaid() > self.tolerance_of_debt()
+    }
+
     /// All that the customer has to get back, whether or not a refund has granted it yet.
     fn due_to_customer(&self) -> Decimal {
         self.refund_due().unwrap_or_default() + self.balance().still_to_return()

@@ -314,8 +314,43 @@ fn whole_pieces(share: Decimal, qty: Decimal) -> Decimal {
     (share * qty).trunc_with_scale(decimals)
 }
 
+impl Split {
+    /// The split of a refund that credits its whole amount, with these lines, and moves that money.
+    #[must_use]
+    pub fn whole_credit(items: Vec<RefundedLine>) -> Split {
+        Split {
+            repaid: Decimal::ZERO,
+            waived: Decimal::ZERO,
+            items,
+            returns: Vec::new(),
+            assumed_unshipped: Vec::new(),
+            is_asked: false,
+            surplus: Vec::new(),
+        }
+    }
+}
+
 impl Ledger {
-    /// Splits a new refund into a repayment and a credit, without adding the refund to the ledger.
+    /// Like [`Ledger::split_refund`], for a refund that is reported now. If no edit has lowered the
+    /// order, its overpayment is known to be for no goods.
+    ///
+    /// The customer is charged 100 twice. A refund of 100 repays the second charge, even if the shop
+    /// lists all lines in it. But a refund of 10 that names a mug is for that mug, and the 100 are
+    /// still owed.
+    pub(super) fn split_new_refund(&self, id: &str, refund: &Refund) -> RefundEntry {
+        let (id, refund) = (Some(id.to_owned()), refund.clone());
+
+        let leaves_excess =
+            self.reduced_lines.is_empty() && refund.amount < self.balance().overpaid();
+        if leaves_excess && refund.items.iter().any(names_pieces) {
+            let split = Split::whole_credit(refund.items.clone());
+            return RefundEntry { id, refund, split };
+        }
+
+        self.split_refund(id, refund)
+    }
+
+    /// Splits a refund into a repayment and a credit, without adding the refund to the ledger.
     ///
     /// A refund repays any overpayment first. But pieces of a line that no edit has reduced
     /// stay a credit, because they are not what was overpaid. For example, the shop removes the
@@ -355,13 +390,8 @@ impl Ledger {
 
         // The refund starts as a pure credit, and then gives the repayment up.
         let split = Split {
-            repaid: Decimal::ZERO,
             waived: after.waived - before.waived,
-            items,
-            returns: Vec::new(),
-            assumed_unshipped: Vec::new(),
-            is_asked: false,
-            surplus: Vec::new(),
+            ..Split::whole_credit(items)
         };
         let mut entry = RefundEntry { id, refund, split };
         entry.turn_credit_into_repayment(repayment, &self.order);

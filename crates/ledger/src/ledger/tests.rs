@@ -107,6 +107,9 @@ pub(crate) fn play(steps: &str) -> Result<Ledger, LedgerRejection> {
             let rest = r#","method":"card","inFull":true"#;
             LedgerEvent::Paid(String::new(), parse(&money(amount, rest)))
         }
+        ["overpay", amount] => {
+            LedgerEvent::Overpaid(String::new(), parse(&money(amount, r#","method":"card""#)))
+        }
         ["accept"] => LedgerEvent::UnderpaymentAccepted,
         ["hold"] => LedgerEvent::Held(true),
         ["cancel"] => LedgerEvent::State(StateEvent::CancelledInErp),
@@ -191,6 +194,39 @@ fn a_refund_credits_the_sale_or_repays_an_overpayment() {
             balance.net_sale().unwrap(),
             balance.owed().unwrap(),
             mugs,
+        ];
+        assert_eq!(actual, expected.map(Decimal::from), "{steps}");
+    }
+}
+
+#[test]
+fn the_refund_of_an_excess_payment_credits_nothing() {
+    // Credited, net sale, owed to the customer, and mugs to ship.
+    #[rustfmt::skip]
+    let rows = [
+        ("overpay 100", [0, 100, 100, 8]),
+        ("overpay 100, refund 100", [0, 100, 0, 8]),
+        ("overpay 100, refund 100 mug 8", [0, 100, 0, 8]),
+        ("overpay 100, refund 60, refund 40", [0, 100, 0, 8]),
+        ("overpay 100, refund 100, delete 100", [0, 100, 100, 8]),
+        ("overpay 100, reverse 100", [0, 100, 0, 8]),
+        ("overpay 100, cancel, refund 100", [0, 0, 100, 8]),
+        ("edit 11 1, overpay 100, refund 70", [0, 130, 0, 11]),
+        // What goes beyond the excess, or is for goods, is a credit as always.
+        ("overpay 100, refund 110 mug 1", [10, 90, 0, 7]),
+        ("overpay 100, refund 10 mug 1", [10, 90, 100, 7]),
+        ("overpay 100, refund 10 mug 1, refund 100", [10, 90, 0, 7]),
+        ("refund 10 mug 1, overpay 100, refund 100", [10, 90, 0, 7]),
+    ];
+
+    for (steps, expected) in rows {
+        let ledger = play(&format!("pay 100, {steps}")).unwrap();
+        let balance = ledger.balance();
+        let actual = [
+            balance.credited(),
+            balance.net_sale().unwrap(),
+            balance.owed().unwrap(),
+            ledger.goods_of(&ledger.order.items[0]).open(),
         ];
         assert_eq!(actual, expected.map(Decimal::from), "{steps}");
     }

@@ -41,6 +41,8 @@ pub enum ChangedField {
     Hold,
     /// What a refund credits. [`OrderChange::line`] is the refund's id.
     CreditNote,
+    /// The money that has arrived with a payment. [`OrderChange::line`] is the payment's reference.
+    Payment,
     /// The money that has gone back for a refund. [`OrderChange::line`] is the refund's id.
     Payout,
 }
@@ -103,6 +105,7 @@ impl fmt::Display for OrderChange {
             ChangedField::Price => &format!("the price of {line}"),
             ChangedField::Product => "a line",
             ChangedField::CreditNote => &format!("the credit note of refund {line}"),
+            ChangedField::Payment => &format!("the payment {line}"),
             ChangedField::Payout => &format!("the payout of refund {line}"),
             ChangedField::Sku => &format!("the SKU of {line}"),
             ChangedField::Options => &format!("the options of {line}"),

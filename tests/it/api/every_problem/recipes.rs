@@ -440,7 +440,7 @@ pub const REJECTIONS: &[Rejection] = &[
         "paymentsCreate",
         Code::OrderClosed,
         &[AN_ORDER, CANCELLED],
-        post("/v1/payments", EIGHT),
+        post("/v1/payments", TOO_MUCH),
     ),
     rejection(
         "paymentsCreate",

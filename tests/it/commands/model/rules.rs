@@ -338,14 +338,21 @@ impl Tenant {
         if reference.is_some() && self.payments.iter().any(same) {
             return rejected(409, "DuplicatePayment", Some(id));
         }
-        if !["accepted", "confirmed", "cancelling"].contains(&order.status) {
+        if order.status == "rejected" {
             return rejected(409, "OrderClosed", Some(id));
         }
         if order.body["currency"] != intent.body["currency"] {
             return rejected(409, "CurrencyMismatch", Some(id));
         }
+        let lacks_reference =
+            |payment: &Payment| payment.order == id && payment.reference.is_none();
+        let may_be_retry = reference.is_none() || self.payments.iter().any(lacks_reference);
+        if may_be_retry && order.status == "cancelled" {
+            return rejected(409, "OrderClosed", Some(id));
+        }
         let paid = order.paid + decimal(&intent.body["amount"]);
-        if order.body["totals"].is_object() && paid > decimal(&order.body["totals"]["gross"]) {
+        let totals = &order.body["totals"];
+        if may_be_retry && totals.is_object() && paid > decimal(&totals["gross"]) {
             return rejected(409, "Overpayment", Some(id));
         }
         let changed = self.order_mut(id);
@@ -358,7 +365,14 @@ impl Tenant {
             reference: reference.map(str::to_owned),
             body: intent.body.clone(),
         });
-        self.tell("payment.received", id, order.version + 1, names);
+        let is_export_gone = |message: &Message| {
+            message.order != id
+                || !EXPORTS.contains(&message.kind)
+                || ["withdrawn", "rejected"].contains(&message.state)
+        };
+        if order.status != "cancelled" || !self.messages.iter().all(is_export_gone) {
+            self.tell("payment.received", id, order.version + 1, names);
+        }
         let (id, order) = (names.made.clone(), Some(id.to_owned()));
         Outcome::Done {
             status: 201,

@@ -125,6 +125,22 @@ impl<'a> Trade<'a> {
         self.post("/v1/payments", &payment).await.expect(201)
     }
 
+    /// Reports two charges of this amount, `pi_` with the amount and `pi_again`.
+    async fn charge_twice(&self, amount: u32) -> Response {
+        self.pay(amount).await;
+
+        let again = json!({
+            "orderId": self.order_id, "amount": amount, "currency": "EUR", "method": "card",
+            "reference": "pi_again",
+        });
+        self.post("/v1/payments", &again).await.expect(201)
+    }
+
+    async fn refund(&self, amount: u32) -> Response {
+        let refund = json!({"orderId": self.order_id, "amount": amount, "currency": "EUR"});
+        self.post("/v1/refunds", &refund).await.expect(201)
+    }
+
     async fn refund_one_mug(&self) -> Response {
         let refund = json!({
             "orderId": self.order_id, "amount": 10, "currency": "EUR", "externalRefundId": "re_1",
@@ -149,10 +165,20 @@ impl<'a> Trade<'a> {
 
     /// Closes the newest issue, as an operator does with *Done*.
     async fn close_issue(&self) {
+        self.resolve_issue(&json!({"outcome": "done", "reason": "a test"}))
+            .await;
+    }
+
+    /// Answers the newest issue.
+    async fn answer(&self, answer: &str) {
+        self.resolve_issue(&json!({"outcome": "answer", "answer": answer}))
+            .await;
+    }
+
+    async fn resolve_issue(&self, decision: &Value) {
         let list = self.shop.get("/v1/issues").await.expect(200).json();
         let path = format!("/v1/issues/{}/resolve", text(&list["issues"][0]["issueId"]));
-        let decision = json!({"outcome": "done", "reason": "a test"});
-        self.post(&path, &decision).await.expect(200);
+        self.post(&path, decision).await.expect(200);
     }
 
     /// Runs what `order-service restored` runs.
@@ -626,6 +652,53 @@ on_either_database! {
         let stored = trade.shop.get(&text(&withdrawn.json()["links"]["self"])).await.expect(200).json();
         assert_eq!([&stored["status"], &stored["creditedAmount"]], ["withdrawn", "0"]);
         assert_eq!(trade.refund_one_mug().await.error(), "DuplicateRefund");
+    }
+
+    async fn a_second_charge_is_asked_about_and_its_refund_credits_nothing(world: World) {
+        let trade = Trade::exported(&world, Some(EVERYTHING), &mugs(2)).await;
+        trade.charge_twice(20).await;
+        assert_eq!(trade.issues(), ["payment_may_be_duplicate"]);
+
+        trade.answer("twice").await;
+        assert_eq!(trade.issues(), ["paid_not_refunded"]);
+
+        trade.refund(20).await;
+        assert_eq!(trade.newest_state().await, "refund.created: 2 ship");
+        assert_eq!(trade.types(), ["payment.received", "payment.received", "refund.created"]);
+        let refund = &trade.messages()[3]["refund"];
+        assert_eq!([&refund["creditedAmount"], &refund["paidOutAmount"]], ["0", "20"]);
+        assert_eq!(trade.issues(), NO_ISSUES);
+    }
+
+    async fn a_payment_that_has_arrived_only_once_is_taken_back(world: World) {
+        let trade = Trade::exported(&world, Some(EVERYTHING), &mugs(2)).await;
+        let again = trade.charge_twice(20).await.json();
+
+        trade.answer("only_once").await;
+
+        assert_eq!(trade.newest_state().await, "payment.reversed: 2 ship");
+        let reversal = &trade.messages()[3]["reversal"];
+        assert_eq!(reversal["paymentId"], again["paymentId"]);
+        assert_eq!([&reversal["paymentReference"], &reversal["amount"]], ["pi_again", "20"]);
+        let order = trade.shop.get(&format!("/v1/orders/{}", trade.order_id)).await.expect(200).json();
+        assert_eq!([&order["balance"]["netPaid"], &order["balance"]["owed"]], ["20", "0"]);
+        assert_eq!(trade.issues(), NO_ISSUES);
+    }
+
+    async fn staff_take_a_payment_back_in_an_erp_that_accepts_no_reversal(world: World) {
+        let trade = Trade::exported(&world, Some("order.amended"), &mugs(2)).await;
+        trade.charge_twice(20).await;
+        trade.answer("only_once").await;
+
+        // An amendment ends other rejected changes, but corrects no money.
+        let mut with_note = mugs(2);
+        with_note["note"] = json!("Ring twice");
+        trade.put(&with_note).await.expect(200);
+        assert_eq!(trade.newest_state().await, "order.amended: 2 ship");
+        assert_eq!(trade.issues(), ["change_rejected"]);
+
+        trade.close_issue().await;
+        assert_eq!(trade.issues(), NO_ISSUES);
     }
 
     async fn a_fully_refunded_order_is_not_reopened(world: World) {

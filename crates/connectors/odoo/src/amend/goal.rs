@@ -171,14 +171,6 @@ fn whole_credit(id: Option<String>, credit: &Refund) -> RefundEntry {
     RefundEntry {
         id,
         refund: credit.clone(),
-        split: Split {
-            repaid: Decimal::ZERO,
-            waived: Decimal::ZERO,
-            items: credit.items.clone(),
-            returns: Vec::new(),
-            assumed_unshipped: Vec::new(),
-            is_asked: false,
-            surplus: Vec::new(),
-        },
+        split: Split::whole_credit(credit.items.clone()),
     }
 }

@@ -196,6 +196,7 @@ fn label(OrderChange { field, line, .. }: &OrderChange) -> String {
         ChangedField::Note => "Customer's note",
         ChangedField::Hold => "Payment method",
         ChangedField::CreditNote => "Credit note",
+        ChangedField::Payment => "Amount",
         ChangedField::Payout => "Payout",
     };
     if line.is_empty() {
@@ -237,6 +238,7 @@ fn topic(code: IssueCode) -> &'static str {
         | C::PaymentAwaitingOrder
         | C::PaymentAwaitingRefund
         | C::PaymentMismatch
+        | C::PaymentMayBeDuplicate
         | C::PaymentDue
         | C::PaymentReversed
         | C::PaymentInDoubt
