@@ -180,6 +180,9 @@ pub async fn put_order(
 /// created it fails with `OrderWithdrawn`. Otherwise the order is `cancelling` until the ERP
 /// accepts or declines the cancellation. In both cases its reservations are released immediately.
 ///
+/// A full refund before shipping cancels its order. Cancelling that order again succeeds, and changes
+/// nothing.
+///
 /// For one TTL after a restore from backup, the cancellation is sent to the ERP even if the order
 /// appears not to have reached it.
 #[utoipa::path(

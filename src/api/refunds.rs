@@ -41,6 +41,9 @@ use crate::problem::{Code, Links};
 /// A refund first repays what was paid beyond the order's total. Only the rest credits the sale. If
 /// it names more pieces than a line has left, those further pieces are credited as a mere amount.
 ///
+/// If the refund takes the whole sale back before anything has shipped, the order is cancelled, as by
+/// `POST /v1/orders/{orderId}/cancel`. An order that a gift card has paid in part is not.
+///
 /// `externalRefundId` is permanently unique per order, whatever the idempotency key. A refund
 /// without one is protected against duplicates only for as long as its key is retained. An unknown
 /// `lineId` is `InvalidRequest`.

@@ -3,7 +3,7 @@
 //! decline.
 
 use connector::erp::Notice;
-use ledger::{LedgerEvent, StateEvent};
+use ledger::{Ledger, LedgerEvent, StateEvent};
 use model::body::{Body, Text};
 use model::order::id::ORDER_ID;
 
@@ -16,8 +16,8 @@ use crate::idempotency::operation;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::orders::rows::order::{CancelledBy, OrderRow, Status};
-use crate::orders::{Update, lifecycle};
-use crate::outbox;
+use crate::orders::{Update, lifecycle, stored_ledger};
+use crate::outbox::{self, Cause};
 use crate::problem::{Code, Problem};
 use crate::stock::reservation;
 
@@ -61,18 +61,14 @@ impl Command for CancelOrder {
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let order = lock_order(tx, &self.order_id)?;
         let tenant_id = &tx.request.tenant_id;
-        let is_shop = [&order.client_id, &order.channel].contains(&&tx.request.client_id);
-        let by = if is_shop {
-            CancelledBy::Shop
-        } else {
-            CancelledBy::Operator
-        };
-        let mut update = Update::new(
-            tx.db,
-            tenant_id,
-            &order,
-            LedgerEvent::State(StateEvent::Withdrawn(by)),
-        )?;
+        let ledger = stored_ledger::load(tx.db, tenant_id, &order)?;
+
+        // A shop that refunds an order and then cancels it cannot know that its refund has done so.
+        let is_cancelled = matches!(order.status, Status::Cancelling | Status::Cancelled);
+        if is_cancelled && ledger.balance().is_fully_refunded() {
+            return Ok(order_output(self.order_id, order.status, false));
+        }
+
         if order.state().is_in_erp()
             && outbox::count_of_order(tx.db, tenant_id, &order.order_id)? >= MAX_MESSAGES
         {
@@ -84,41 +80,93 @@ impl Command for CancelOrder {
             );
         }
 
-        let mut is_queued = false;
-        if !withdraw(tx, &order)? {
-            let event = LedgerEvent::State(StateEvent::CancelRequested(by));
-            let requested =
-                Update::of_ledger(tx.db, tenant_id, &order, update.before().clone(), event)?;
-            let notice = Notice::OrderCancelled {
-                reason: self.reason.as_deref(),
-            };
-
-            is_queued =
-                outbox::enqueue_notice(tx.db, cause(tx), &order, notice, requested.after())?;
-            if is_queued {
-                update = requested;
-            }
-        }
-
-        if is_queued && order.paid_amount != "0" {
-            // A payment queued ahead of the cancellation may be in a long backoff.
-            outbox::make_next_due(
-                tx.db,
-                &tx.request.tenant_id,
-                connection::Destination::Erp,
-                &[&order.order_id],
-                tx.now,
-            )?;
-        }
-        update.apply_without_notice(tx.db, tx.now)?;
-        reservation::release_of_order(tx.db, &tx.request.tenant_id, &order.order_id, tx.now)?;
-        let has_message =
-            is_queued || (!is_shop && lifecycle::announce_cancellation(tx.db, cause(tx), &order)?);
-        if !is_shop {
-            audit(tx, "cancel", &order.order_id, None, self.reason.as_deref())?;
-        }
-        Ok(order_output(self.order_id, update.status(), has_message))
+        let cause = cause(tx);
+        cancel(tx, cause, &order, ledger, self.reason.as_deref())
     }
+}
+
+/// Cancels a locked order that this command is about to refund in full.
+///
+/// The cancellation gets an operation of its own, because the ERP can decline it and still book the
+/// refund.
+pub(super) fn cancel_as_refunded(
+    tx: &mut Tx<'_>,
+    order: &OrderRow,
+    ledger: Ledger,
+) -> Result<(), CommandError> {
+    let request = tx.request;
+    let operation_id = lifecycle::new_operation_id();
+    let cause = Cause {
+        operation_id: &operation_id,
+        ..cause(tx)
+    };
+
+    let command = CancelOrder::SPEC.name;
+    lifecycle::begin_command(tx.db, cause, command, &order.order_id, &request.client_id)?;
+    let output = cancel(tx, cause, order, ledger, Some("It was fully refunded."))?;
+
+    if !output.has_message {
+        operation::update(
+            tx.db,
+            &request.tenant_id,
+            &[operation_id],
+            operation::Status::Succeeded,
+            None,
+            request.retention,
+            tx.now,
+        )?;
+    }
+    Ok(())
+}
+
+/// Cancels a locked order, and queues what the ERP or the shop has to learn under `cause`.
+fn cancel(
+    tx: &mut Tx<'_>,
+    cause: Cause<'_>,
+    order: &OrderRow,
+    ledger: Ledger,
+    reason: Option<&str>,
+) -> Result<CommandOutput, CommandError> {
+    let tenant_id = &tx.request.tenant_id;
+    let is_shop = [&order.client_id, &order.channel].contains(&&tx.request.client_id);
+    let by = if is_shop {
+        CancelledBy::Shop
+    } else {
+        CancelledBy::Operator
+    };
+
+    let event = LedgerEvent::State(StateEvent::Withdrawn(by));
+    let mut update = Update::of_ledger(tx.db, tenant_id, order, ledger, event)?;
+
+    let mut is_queued = false;
+    if !withdraw(tx, order)? {
+        let event = LedgerEvent::State(StateEvent::CancelRequested(by));
+        let requested = Update::of_ledger(tx.db, tenant_id, order, update.before().clone(), event)?;
+
+        let notice = Notice::OrderCancelled { reason };
+        is_queued = outbox::enqueue_notice(tx.db, cause, order, notice, requested.after())?;
+        if is_queued {
+            update = requested;
+        }
+    }
+
+    // A payment queued ahead of the cancellation may be in a long backoff.
+    if is_queued && order.paid_amount != "0" {
+        let erp = connection::Destination::Erp;
+        outbox::make_next_due(tx.db, tenant_id, erp, &[&order.order_id], tx.now)?;
+    }
+
+    update.apply_without_notice(tx.db, tx.now)?;
+    reservation::release_of_order(tx.db, tenant_id, &order.order_id, tx.now)?;
+
+    let has_message =
+        is_queued || (!is_shop && lifecycle::announce_cancellation(tx.db, cause, order)?);
+    if !is_shop {
+        audit(tx, "cancel", &order.order_id, None, reason)?;
+    }
+
+    let order_id = order.order_id.clone();
+    Ok(order_output(order_id, update.status(), has_message))
 }
 
 /// Withdraws the order's queued messages if the ERP certainly does not have the order. Returns

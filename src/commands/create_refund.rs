@@ -1,13 +1,17 @@
 //! `refunds.create`: records money returned to the customer. The refund, the order's refunded
-//! amount and the outbox message for the ERP commit together.
+//! amount and the outbox message for the ERP commit together. A full refund before shipping also
+//! cancels the order.
 
 use ledger::{Ledger, LedgerEvent};
 use model::body::{Body, Violations, code};
 use model::json::Json;
+use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
+use super::cancel_order::cancel_as_refunded;
 use super::from_shop::Reportable;
 use super::{Command, Method, Spec, cause, lock_order};
+use crate::db::DbError;
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -50,17 +54,39 @@ impl Command for CreateRefund {
         let ledger = self.admit(tx, &order)?;
         self.reject_unknown_lines(&ledger)?;
 
-        self.store(tx, &order, ledger)
+        let tenant_id = &tx.request.tenant_id;
+        let refund_id = self.refund_id(tenant_id, &order);
+        let event = LedgerEvent::Refunded(refund_id.clone(), self.0.clone());
+        let update = Update::of_ledger(tx.db, tenant_id, &order, ledger, event.clone())?;
+        if !should_cancel(update.after()) {
+            return self.store(tx, &order, refund_id, &update);
+        }
+
+        // The cancellation comes first, because it may withdraw all that is queued for the ERP.
+        cancel_as_refunded(tx, &order, update.before().clone())?;
+
+        let order = lock_order(tx, &order.order_id)?;
+        let Some(update) = Update::if_current(tx.db, tenant_id, &order, event)? else {
+            let bug = "a cancellation does not lower what can be refunded";
+            return Err(DbError::Bug(bug.to_owned()).into());
+        };
+        self.store(tx, &order, refund_id, &update)
     }
 }
 
 impl Reportable for CreateRefund {
     /// The refund may name a line that is unknown here, because the shop's edit is still to come.
+    /// For the same reason it cancels nothing: the inbox decides that from the shop's figures.
     fn record(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let order = lock_order(tx, &OrderId::from(&self.0.order_id))?;
         let ledger = self.admit(tx, &order)?;
 
-        self.store(tx, &order, ledger)
+        let tenant_id = &tx.request.tenant_id;
+        let refund_id = self.refund_id(tenant_id, &order);
+        let event = LedgerEvent::Refunded(refund_id.clone(), self.0.clone());
+        let update = Update::of_ledger(tx.db, tenant_id, &order, ledger, event)?;
+
+        self.store(tx, &order, refund_id, &update)
     }
 }
 
@@ -75,17 +101,14 @@ impl CreateRefund {
         Ok(stored_ledger::load(tx.db, &tx.request.tenant_id, order)?)
     }
 
-    /// Stores the refund and queues it for the ERP, unless the ledger rejects it.
+    /// Stores the refund, applies its `update`, and queues it for the ERP.
     fn store(
         &self,
         tx: &mut Tx<'_>,
         order: &OrderRow,
-        ledger: Ledger,
+        refund_id: String,
+        update: &Update<'_>,
     ) -> Result<CommandOutput, CommandError> {
-        let refund_id = self.refund_id(&tx.request.tenant_id, order);
-        let event = LedgerEvent::Refunded(refund_id.clone(), self.0.clone());
-        let update = Update::of_ledger(tx.db, &tx.request.tenant_id, order, ledger, event)?;
-
         let row = RefundRow {
             tenant_id: tx.request.tenant_id.clone(),
             refund_id: refund_id.clone(),
@@ -198,6 +221,15 @@ impl CreateRefund {
         }
         Ok(())
     }
+}
+
+/// Whether a refund that leaves this ledger ends its order. A cancellation that is on its way, or
+/// that the ERP has declined, is not made again.
+fn should_cancel(ledger: &Ledger) -> bool {
+    let state = ledger.state();
+    let is_wanted = state.is_active() && state.cancelled_by().is_none();
+
+    is_wanted && ledger.should_cancel_as_refunded(Decimal::ZERO)
 }
 
 /// The path of a refund.

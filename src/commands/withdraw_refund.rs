@@ -3,7 +3,7 @@
 //!
 //! A client names the refund by our id, and the inbox by the shop's.
 
-use ledger::LedgerEvent;
+use ledger::{LedgerEvent, OrderState};
 use model::body::{Body, Empty, Text};
 use model::order::id::ORDER_ID;
 
@@ -131,6 +131,11 @@ fn withdraw(tx: &mut Tx<'_>, order: &OrderRow, row: &RefundRow) -> Result<bool, 
         || lifecycle::was_never_exported(tx.db, tenant_id, order)?;
 
     let has_message = update.apply(tx.db, cause(tx))?;
+
+    // The goods are wanted again, but still wait for the cancellation that the refund had caused.
+    if matches!(order.state(), OrderState::CancelDeclined(_)) {
+        lifecycle::report_declined_cancellation(tx.db, tenant_id, order)?;
+    }
 
     let needs_staff = tx.has_erp && !update.erp.withdraws_refunds && !erp_never_got_it;
     if needs_staff {

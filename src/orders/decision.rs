@@ -455,7 +455,7 @@ pub fn review(issues: &mut IssueList, ledger: &Ledger, erp: Capabilities) {
 }
 
 /// Raises or removes the issue of an operator's cancellation that the ERP has declined, and removes
-/// that of a client's cancellation once the order is reopened, cancelled or fully refunded.
+/// that of a client's cancellation once the order is reopened, cancelled, or shipped and refunded.
 fn review_declined_cancellation(issues: &mut IssueList, ledger: &Ledger) {
     if client_cancel_declined(ledger).is_none() {
         issues.0.retain(|(issue, _)| {
@@ -506,8 +506,7 @@ pub fn cancel_declined(ledger: &Ledger) -> Option<Issue> {
         return None;
     }
 
-    // A full refund has taken the sale back, which is what the cancellation was for.
-    if ledger.balance().is_fully_refunded() {
+    if has_refund_replaced_cancellation(ledger) {
         return None;
     }
 
@@ -521,13 +520,19 @@ pub fn cancel_declined(ledger: &Ledger) -> Option<Issue> {
 #[must_use]
 pub fn client_cancel_declined(ledger: &Ledger) -> Option<Issue> {
     let is_declined = ledger.state() == OrderState::CancelDeclined(CancelledBy::Shop);
-    if !is_declined || ledger.balance().is_fully_refunded() {
+    if !is_declined || has_refund_replaced_cancellation(ledger) {
         return None;
     }
 
     let reason = "The ERP does not cancel it. If the rest is to ship after all, reopen the order \
                   in the shop.";
     Some(cancel_rejected(reason, ledger).subject(BY_CLIENT))
+}
+
+/// Whether a full refund has taken the sale back, which is what a declined cancellation was for.
+/// That is not enough while no goods are known to have left, because the ERP may yet ship them.
+fn has_refund_replaced_cancellation(ledger: &Ledger) -> bool {
+    ledger.balance().is_fully_refunded() && !ledger.should_cancel_as_refunded(Decimal::ZERO)
 }
 
 /// The issue of a cancellation that came too late. Its detail is `reason`, followed by what is left

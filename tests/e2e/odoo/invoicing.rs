@@ -54,7 +54,7 @@ on_postgres! {
         // Fully refunded before its export, and then not.
         let order_id = firm.buy("void", order(ON_ORDER, 3)).await;
         firm.refund(&order_id, "1", "1.65", 0).await;
-        firm.refund(&order_id, "2", "40.00", 0).await;
+        firm.tenant.refund_without_cancelling(&order_id, "2", "40.00").await;
         firm.settle().await;
         firm.expect(" | 41.65, -1.65, -40.00", &["goods_stopped"]);
         firm.tenant.submit::<WithdrawShopRefund>(&order_id, &json!({"externalRefundId": "2"})).await;
@@ -337,7 +337,7 @@ on_postgres! {
         let order_id = firm.sell("1", ON_ORDER).await;
         firm.refund(&order_id, "1", "11.90", 1).await;
         firm.settle().await;
-        firm.refund(&order_id, "2", "29.75", 0).await;
+        firm.tenant.refund_without_cancelling(&order_id, "2", "29.75").await;
         firm.settle().await;
         firm.expect(" | 41.65", &["goods_stopped"]);
         assert_eq!(firm.tenant.close_books(), "");
@@ -389,7 +389,8 @@ on_postgres! {
 
         // Without the options, an order that is never invoiced leaves no draft either.
         firm.connect(&[]);
-        firm.refund(&firm.buy("void", order(ON_ORDER, 3)).await, "1", "41.65", 3).await;
+        let order_id = firm.buy("void", order(ON_ORDER, 3)).await;
+        firm.tenant.refund_without_cancelling(&order_id, "1", "41.65").await;
         firm.settle().await;
         firm.expect(" | 41.65", &["goods_stopped"]);
     }

@@ -117,7 +117,7 @@ on_both_databases! {
             tenant.deliver().await;
             let [mut sales, ..] = tenant.books();
             assert_eq!(sales.pop(), Some(format!("web/{name} sale {total}")));
-            tenant.refund(&order_id, total).await;
+            tenant.refund_without_cancelling(&order_id, "all", total).await;
             tenant.deliver().await;
             let [.., mut credit_notes] = tenant.books();
             assert_eq!(credit_notes.pop(), Some(format!("web/{name} {total}")));

@@ -7,6 +7,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use books::checks::ErpPoller;
+use order_service::commands::create_refund::CreateRefund;
+use order_service::commands::from_shop::FromShop;
 use order_service::commands::{Command, Service};
 use order_service::config::{Config, Secrets};
 use order_service::connections::connection::{Connection, Destination};
@@ -155,6 +157,13 @@ impl<'a> Tenant<'a> {
             .post("/v1/refunds", &format!("refund-{order_id}"), &refund)
             .await
             .expect(201);
+    }
+
+    /// Records a refund as the inbox does, so that even a full one leaves the sale active.
+    pub async fn refund_without_cancelling(&self, order_id: &str, name: &str, amount: &str) {
+        let refund = json!({"orderId": order_id, "externalRefundId": name, "amount": amount, "currency": "EUR"});
+        self.submit::<FromShop<CreateRefund>>(order_id, &refund)
+            .await;
     }
 
     /// The shop does not want an order any more.

@@ -221,6 +221,8 @@ on_postgres! {
             let part = (gross / Decimal::from(3)).round_dp(2);
             refund("part", part, json!([{"lineId": "a", "qty": 0, "amount": part.to_string()}])).await;
             let [invoice, first] = [post(&tryton), post(&tryton)];
+            // A full refund before shipping would cancel the sale.
+            world.database().execute(&format!("UPDATE orders SET fulfilment = 'shipped' WHERE order_id = '{order_id}'"));
             refund("rest", gross - part, json!([])).await;
             let last = post(&tryton);
             assert_eq!([invoice[0], -first[0], -last[0]], [gross, part, gross - part], "{name}");

@@ -72,10 +72,45 @@ on_both_databases! {
                 "links": {"self": path, "order": format!("/v1/orders/{order_id}"), "operation": format!("/v1/operations/{operation}")}})
         );
 
-        refund(&teller, "r2", order_id, "19.95", Some("88")).await.expect(201);
+        refund(&teller, "r2", order_id, "9.95", Some("88")).await.expect(201);
         assert_replay(&teller.post("/v1/refunds", "r1", &body).await.expect(201), &refunded);
-        assert_eq!(world.rows("SELECT refunded_amount, version FROM orders"), [json!({"refunded_amount": "39.9", "version": 3})]);
+        assert_eq!(world.rows("SELECT refunded_amount, version FROM orders"), [json!({"refunded_amount": "29.9", "version": 3})]);
         assert_eq!(world.count("refunds"), 2);
+    }
+
+    async fn a_refund_cancels_an_order_of_which_nothing_is_left_and_nothing_has_shipped(world: World) {
+        let shop = world.caller("acme", "till", &["orders:write", "payments:write"]);
+
+        // The payments of an order of 9, a change of its row, the refunds, and the order's status.
+        let rows: [(&[&str], _, &[&str], _); 8] = [
+            (&["pi_1"], "status = 'accepted'", &["9"], "cancelled"),
+            (&["pi_1"], "status = 'accepted'", &["4", "5"], "cancelled"),
+            (&[], "status = 'accepted'", &["9"], "cancelled"),
+            (&["pi_1", "pi_2"], "status = 'accepted'", &["9", "9"], "cancelled"),
+            (&["pi_1", "pi_2"], "status = 'accepted'", &["9"], "accepted"),
+            (&["pi_1"], "status = 'accepted'", &["8"], "accepted"),
+            (&["pi_1"], "fulfilment = 'partly'", &["9"], "accepted"),
+            (&["pi_1"], "status = 'confirmed', cancelled_by = 'shop'", &["9"], "confirmed"),
+        ];
+
+        for (number, (payments, change, refunds, expected)) in rows.into_iter().enumerate() {
+            let order_id = order(&world, &format!("o{number}"), "9").await;
+            for reference in payments {
+                pay(&shop, &format!("{number}-{reference}"), &order_id, "9", Some(reference)).await.expect(201);
+            }
+            world.database().execute(&format!("UPDATE orders SET {change} WHERE order_id = '{order_id}'"));
+
+            for (place, amount) in refunds.iter().enumerate() {
+                refund(&shop, &format!("{number}-{place}"), &order_id, amount, None).await.expect(201);
+            }
+
+            let stored = world.rows(&format!("SELECT status FROM orders WHERE order_id = '{order_id}'"));
+            assert_eq!(stored[0]["status"], expected, "row {number}");
+
+            // The ERP has never had a cancelled order, so nothing of it is left to wait for.
+            let unfinished = world.count(&format!("operations WHERE order_id = '{order_id}' AND status = 'processing'"));
+            assert_eq!(unfinished == 0, expected == "cancelled", "row {number}");
+        }
     }
 
     async fn an_order_takes_a_hundred_refunds(world: World) {

@@ -701,6 +701,31 @@ on_either_database! {
         assert_eq!(trade.issues(), NO_ISSUES);
     }
 
+    async fn a_full_refund_cancels_the_sale_before_the_erp_gets_the_refund(world: World) {
+        let trade = Trade::exported(&world, Some(EVERYTHING), &mugs(2)).await;
+        trade.pay(20).await;
+
+        let refund = trade.refund(20).await;
+        assert_eq!(trade.ask("cancel").await.expect(200).json()["status"], "cancelling");
+
+        assert_eq!(trade.newest_state().await, "refund.created: 2 cancelled");
+        assert_eq!(trade.types(), ["payment.received", "order.cancelled", "refund.created"]);
+        assert_eq!(trade.result_of(&refund).await, "succeeded");
+        assert_eq!(trade.ask("cancel").await.expect(200).json()["status"], "cancelled");
+        assert_eq!(trade.issues(), NO_ISSUES);
+    }
+
+    async fn a_refunded_order_that_the_erp_does_not_cancel_is_an_issue(world: World) {
+        let trade = Trade::exported(&world, None, &mugs(2)).await;
+        trade.erp.script(&[Step::Reject("the mugs are packed")]);
+
+        let refund = trade.refund(20).await;
+        trade.deliver().await;
+
+        assert_eq!(trade.result_of(&refund).await, "succeeded");
+        assert_eq!(trade.issues(), ["cancel_rejected"]);
+    }
+
     async fn a_fully_refunded_order_is_not_reopened(world: World) {
         let trade = Trade::exported(&world, Some(EVERYTHING), &mugs(1)).await;
         trade.ask("cancel").await.expect(200);
