@@ -193,6 +193,19 @@ on_both_databases! {
         assert_eq!(json!([reversal["reference"], reversal["amount"], reversal["reason"]]), json!(["dp_1", "30", null]));
     }
 
+    async fn the_form_of_a_chargeback_says_who_books_it(world: World) {
+        let fixture = Fixture::new(&world).await;
+
+        for (kind, options, expected) in [
+            ("webhook", r#"{"accepts":"payment.reversed"}"#, "do not book it there by hand"),
+            ("webhook", "{}", "left to staff in the ERP"),
+            ("odoo", "{}", "left to staff in the ERP"),
+        ] {
+            world.database().execute(&format!("UPDATE connections SET kind = '{kind}', options = '{options}'"));
+            assert_shows(&fixture.page().await, &[expected]);
+        }
+    }
+
     async fn the_method_of_a_further_payment_is_chosen_from_a_list(world: World) {
         let fixture = Fixture::new(&world).await;
         submit::<AmendOrder>(&world, &fixture.order_id, &mugs(5)).await;

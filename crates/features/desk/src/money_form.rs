@@ -1,5 +1,6 @@
 //! The forms on an order's page that record money which the shop does not report.
 
+use connector::erp::Capabilities;
 use connector::erp::options::Named;
 use connector::erp::sale_options::SaleOptions;
 use ledger::{Ledger, RefundEntry, ReversedPayment};
@@ -123,6 +124,8 @@ pub struct ReversalForm {
     pub payment_id: String,
     /// How an operator recognises the payment.
     pub payment_name: String,
+    /// Whether the ERP is sent the reversal. If not, staff have to book it there.
+    pub is_sent: bool,
     /// What is left of the payment.
     pub max: String,
     /// The currency's smallest amount.
@@ -131,7 +134,11 @@ pub struct ReversalForm {
 
 impl ReversalForm {
     /// One form for each payment that is not fully reversed.
-    pub fn all(ledger: &Ledger, payments: Vec<ReversedPayment>) -> Vec<ReversalForm> {
+    pub fn all(
+        ledger: &Ledger,
+        payments: Vec<ReversedPayment>,
+        erp: Capabilities,
+    ) -> Vec<ReversalForm> {
         let digits = ledger.order().minor_digits();
 
         let mut forms = Vec::new();
@@ -152,6 +159,7 @@ impl ReversalForm {
                 (None, None) => "that was booked by hand".to_owned(),
             };
             forms.push(ReversalForm {
+                is_sent: erp.reverses_payments && payment.id.is_some(),
                 payment_id: payment.id.unwrap_or_default(),
                 payment_name,
                 max: format!("{reversible:.0$}", digits as usize),

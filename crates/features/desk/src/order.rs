@@ -196,10 +196,9 @@ fn read(
         .iter()
         .any(|issue| issue.is_for_erp() && issue.safety.may_have_arrived());
     let may_change = layout.may_write && ledger.state().is_active();
+    let capabilities = connectors::capabilities(db, tenant_id)?;
     let takes_address = match row.status {
-        Status::Confirmed => {
-            connectors::capabilities(db, tenant_id)?.amends && row.fulfilment != Fulfilment::Shipped
-        }
+        Status::Confirmed => capabilities.amends && row.fulfilment != Fulfilment::Shipped,
         _ => !may_be_in_erp && row.fulfilment == Fulfilment::Open,
     };
     let erp = connection::find(db, tenant_id, Destination::Erp)?;
@@ -243,7 +242,7 @@ fn read(
         },
         payment_methods,
         reversal_forms: if layout.may_decide {
-            ReversalForm::all(&ledger, payments)
+            ReversalForm::all(&ledger, payments, capabilities)
         } else {
             Vec::new()
         },
