@@ -188,8 +188,6 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
     const IMPORT: &str = "If the order is to be delivered and the ERP does not have it, choose \
                           Import. Otherwise choose Done.";
     const CHANGE_BY_HAND: &str = "Make the change in the ERP by hand. Then choose Done.";
-    const BOOK_PAYMENT: &str =
-        "Book the payment in the ERP by hand, unless the ERP already has it. Then choose Done.";
     const STILL_WANTED: &str = "Is the order to be delivered?";
 
     match code {
@@ -330,11 +328,13 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         C::PaymentMismatch => (
             "The payment in the shop{amount} is more than the order's total here, or is in another \
              currency.",
-            BOOK_PAYMENT,
+            "The service still sends the payment if an edit makes it fit. To book it by hand \
+             instead, first choose Done, which prevents that. Then book the payment in the ERP, \
+             unless the ERP already has it.",
         ),
         C::PaymentNotSent => (
             "The order is paid in the shop{amount}, but the payment was not sent to the ERP.",
-            BOOK_PAYMENT,
+            "Book the payment in the ERP by hand, unless the ERP already has it. Then choose Done.",
         ),
         C::RefundAwaitingDetails => (
             "The shop has a refund{amount} that waits, because its lines cannot be fetched.",
