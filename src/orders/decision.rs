@@ -450,7 +450,7 @@ pub fn review(issues: &mut IssueList, ledger: &Ledger, erp: Capabilities) {
     duplicate_payment::review(issues, ledger);
     money_issues::review(issues, ledger, where_goods_are(ledger, erp));
     issues.set(IssueCode::PaidNotRefunded, refund_due(issues, ledger));
-    issues.set(IssueCode::PaymentDue, payment_due(ledger, erp));
+    issues.set(IssueCode::PaymentDue, payment_due(issues, ledger, erp));
     issues.set(IssueCode::GoodsStopped, goods_stopped(issues, ledger, erp));
 }
 
@@ -618,17 +618,35 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
 
 /// The sum of the shop's refunds that are not in the ledger, because each waits in an open issue.
 pub fn sum_of_unrecorded_refunds(issues: &IssueList) -> Decimal {
+    unrecorded_refunds(issues).filter_map(amount_of).sum()
+}
+
+/// The open issues that each stand for a refund which the ledger lacks.
+fn unrecorded_refunds(issues: &IssueList) -> impl Iterator<Item = &Issue> {
     IssueCode::matching(IssueCode::is_unrecorded_refund)
         .into_iter()
         .flat_map(|code| issues.open(code))
-        .filter_map(|issue| exact(issue.params.amount.as_ref()?))
-        .sum()
+}
+
+fn amount_of(issue: &Issue) -> Option<Decimal> {
+    exact(issue.params.amount.as_ref()?)
 }
 
 /// The issue of money that the customer still has to pay, because the order was raised after it had
 /// been paid in full.
-fn payment_due(ledger: &Ledger, erp: Capabilities) -> Option<Issue> {
-    let amount = ledger.payment_due()?;
+///
+/// An order of 100 is refunded 30, and the customer then pays 70. If the ledger has only the payment,
+/// and the refund still waits in an open issue, nothing is due.
+fn payment_due(issues: &IssueList, ledger: &Ledger, erp: Capabilities) -> Option<Issue> {
+    let unpaid = ledger.payment_due()?;
+
+    let waived: Decimal = unrecorded_refunds(issues)
+        .filter(|issue| issue.params.before_payment)
+        .filter_map(amount_of)
+        .sum();
+    if unpaid <= waived {
+        return None;
+    }
 
     // What is due after a reversal has an issue of its own.
     if !ledger.reversals().is_empty() {
@@ -640,7 +658,7 @@ fn payment_due(ledger: &Ledger, erp: Capabilities) -> Option<Issue> {
         return None;
     }
 
-    let issue = issue_about_amount(IssueCode::PaymentDue, amount, ledger);
+    let issue = issue_about_amount(IssueCode::PaymentDue, unpaid - waived, ledger);
     Some(issue.detail(where_goods_are(ledger, erp)))
 }
 

@@ -6,7 +6,9 @@ use connector::erp::Capabilities;
 use ledger::booking::{Booking, Flaw, MissingSetting, Obstacle};
 use ledger::comparison::Comparison;
 use ledger::sale::Sale;
-use ledger::{DocumentKind, Ledger, LedgerEvent, RefundedGoods, ReversedPayment, StateEvent};
+use ledger::{
+    BookedByHand, DocumentKind, Ledger, LedgerEvent, RefundedGoods, ReversedPayment, StateEvent,
+};
 use model::body::Body;
 use order_service::issues::{Answer, Issue, IssueCode, IssueList, OrderForm};
 use order_service::orders::{decision, duplicate_payment, questions};
@@ -349,6 +351,34 @@ fn an_excess_payment_is_a_question_for_as_long_as_it_may_repeat_another() {
 
         let codes: Vec<IssueCode> = issues.0.iter().map(|(issue, _)| issue.code).collect();
         assert_eq!(codes, expected, "{events}");
+    }
+}
+
+#[test]
+fn a_refund_before_the_payment_is_not_due_while_it_waits_in_an_issue() {
+    // An operator has booked a payment of 20 for the order of 30.
+    let mut ledger = ledger("");
+    ledger.add_booked_by_hand([BookedByHand::Payment {
+        amount: 20.into(),
+        paid_at: None,
+    }]);
+
+    for (refund, is_before_payment, due) in [
+        (10, true, None),
+        (4, true, Some("6.00")),
+        (10, false, Some("10.00")),
+    ] {
+        let mut waiting =
+            decision::issue_about_amount(IssueCode::RefundNotSent, refund.into(), &ledger);
+        waiting.params.before_payment = is_before_payment;
+
+        let mut issues = IssueList::default();
+        issues.raise(waiting);
+        decision::review(&mut issues, &ledger, Capabilities::ALL);
+
+        let issue = issues.open(IssueCode::PaymentDue).next();
+        let amount = issue.and_then(|issue| issue.params.amount.as_deref());
+        assert_eq!(amount, due, "{refund}");
     }
 }
 
