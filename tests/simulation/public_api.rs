@@ -39,6 +39,7 @@ fn play_and_judge(
         play.step(*step);
         steps_played.fetch_add(1, Ordering::Relaxed);
     }
+    play.refund_excess();
     play.until_at_rest();
 
     let view = play.service_view();

@@ -8,6 +8,7 @@ use support::samples::SampleReceiver;
 use super::oracle::{Receivers, ServiceView, ShopKnowledge};
 use super::system::{CHANNEL, Client, Command, System, wait_for};
 use crate::generator::{Accuracy, Direction, ErpEdit, Event, Product, Setup, Step, Webhook};
+use crate::oracle::price_paid;
 use crate::shop::{NAMES, Refund, Shop, Status};
 
 /// The amount of each mistake of staff. The shop has whole euros, so no mistake of staff can cancel
@@ -46,6 +47,8 @@ pub struct Play<'a> {
     repeats_commands: bool,
     /// The path of the latest payment.
     payment: String,
+    /// What the customer was charged a second time, and has not got back yet.
+    excess: i64,
     /// The path of each refund that the shop still has.
     refunds: Vec<String>,
     is_held: bool,
@@ -71,6 +74,7 @@ impl<'a> Play<'a> {
             commands: 0,
             repeats_commands: false,
             payment: String::new(),
+            excess: 0,
             refunds: Vec::new(),
             is_held: false,
             has_declined_cancellation: false,
@@ -83,7 +87,7 @@ impl<'a> Play<'a> {
         play.order_id = text(&created["orderId"]);
 
         if play.known.shop.paid_at.is_some() {
-            assert!(play.pay(play.known.shop.paid));
+            assert!(play.pay_for_order(play.known.shop.paid));
         }
         play
     }
@@ -95,6 +99,10 @@ impl<'a> Play<'a> {
         self.learn_of_cancellation();
         self.tick += 1;
         self.repeats_commands = step.webhook == Webhook::Twice;
+
+        if !self.can_happen_with_excess(step.event) {
+            self.refund_excess();
+        }
 
         match step.event {
             Event::CancelInShop => self.cancel(),
@@ -127,7 +135,7 @@ impl<'a> Play<'a> {
         }
 
         let is_accepted = if after.paid_at != before.paid_at {
-            self.pay(after.paid)
+            self.pay_for_order(after.paid)
         } else if let Some(refund) = after.refunds.get(before.refunds.len()) {
             self.refund(refund)
         } else if after.refunds.len() < before.refunds.len() {
@@ -142,8 +150,14 @@ impl<'a> Play<'a> {
             self.send(Client::Shop, "PUT", &path, &order).is_some()
         };
 
-        if is_accepted {
-            self.known.shop = after;
+        if !is_accepted {
+            return;
+        }
+
+        let is_last_refund = after.refunds.len() > before.refunds.len() && after.rest() <= 0;
+        self.known.shop = after;
+        if is_last_refund {
+            self.follow_full_refund();
         }
     }
 
@@ -175,6 +189,82 @@ impl<'a> Play<'a> {
         self.known.payments += 1;
         self.payment = text(&created["links"]["self"]);
         true
+    }
+
+    /// Reports the order's own payment. One customer in four is charged a second time.
+    fn pay_for_order(&mut self, amount: i64) -> bool {
+        if !self.pay(amount) {
+            return false;
+        }
+
+        // These seeds are among those that name their money.
+        if self.seed % 4 == 2 {
+            let again = json!({
+                "orderId": self.order_id, "amount": amount.to_string(), "currency": "EUR",
+                "method": "card", "reference": "pi_again",
+            });
+            self.post("/v1/payments", &again).expect("it is new");
+
+            self.known.payments += 1;
+            self.excess = amount;
+        }
+        true
+    }
+
+    /// Whether the shop lets an event happen before it refunds a second charge. It does not if the
+    /// event's money could not be told from that refund, or from the charge.
+    fn can_happen_with_excess(&self, event: Event) -> bool {
+        let shop = &self.known.shop;
+
+        match event {
+            Event::RefundPiece(product) => !shop.was_edited && shop.prices[product] < self.excess,
+            Event::RefundAmount(_) | Event::RefundRest | Event::Chargeback(..) => false,
+            event => !event.changes_amount_to_pay(),
+        }
+    }
+
+    /// Returns a second charge, if there is one. The shop's order does not change with that.
+    pub fn refund_excess(&mut self) {
+        let excess = std::mem::take(&mut self.excess);
+        if excess == 0 {
+            return;
+        }
+
+        let refund = json!({
+            "orderId": self.order_id, "amount": excess.to_string(), "currency": "EUR",
+            "externalRefundId": "re_again",
+        });
+        self.post("/v1/refunds", &refund).expect("it was paid");
+        self.known.refunds += 1;
+    }
+
+    /// A full refund may have cancelled the order. The shop then cancels its own order too, and
+    /// tells the service, which must succeed.
+    fn follow_full_refund(&mut self) {
+        if self.known.shop.status == Status::Cancelled {
+            return;
+        }
+
+        let order = wait_for(&format!("the cancellation of {}", self.reference), || {
+            let order = self.system.get(&self.path());
+            (order["status"] != "cancelling").then_some(order)
+        });
+        if order["balance"]["stopReason"] != "cancelled" {
+            return;
+        }
+
+        let is_all_returned = price_paid(&self.known.shop) <= 0;
+        assert!(
+            is_all_returned || self.may_be_cancelled_elsewhere,
+            "{} is cancelled, although a part of it is not refunded",
+            self.reference
+        );
+
+        if order["status"] == "cancelled" {
+            self.cancel();
+        } else if !self.known.has_operator_cancelled {
+            self.has_declined_cancellation = true;
+        }
     }
 
     fn refund(&mut self, refund: &Refund) -> bool {
@@ -463,7 +553,10 @@ impl Play<'_> {
         }
 
         let reopens_refunded_order = path.ends_with("/reopen") && self.known.shop.rest() <= 0;
-        let has_reason = self.may_be_cancelled_elsewhere || reopens_refunded_order;
+        let may_pay_twice = path == "/v1/payments"
+            && self.known.shop.status == Status::Cancelled
+            && !self.names_money();
+        let has_reason = self.may_be_cancelled_elsewhere || reopens_refunded_order || may_pay_twice;
         assert!(
             status == 409 && has_reason,
             "{}: {method} {path}: {body}",
