@@ -6,7 +6,7 @@ use order_service::commands::withdraw_refund::WithdrawShopRefund;
 use serde_json::{Value, json};
 
 use crate::odoo::server::Odoo;
-use support::world::{World, on_postgres};
+use support::world::{TENANT, World, on_postgres};
 
 pub mod fixture;
 mod lost_responses;
@@ -61,6 +61,57 @@ on_postgres! {
         firm.settle().await;
         firm.expect("-1.65 draft | 41.65, -1.65, -40.00", &["payment_differs"]);
         assert!(firm.failures().contains("40.00 EUR in the shop and 0.00 EUR in the ERP"), "{}", firm.failures());
+    }
+
+    async fn a_second_charge_and_its_refund_leave_no_credit_note(world: World) {
+        let firm = Firm::open(&world);
+        firm.connect(&["--invoice", "shipped", "--pay-out-refunds"]);
+        let charge_twice = async |number: &str| {
+            let order_id = firm.tenant.order(number, order(ON_ORDER, 3)).await;
+            for reference in ["ch_1", "ch_2"] {
+                let payment = json!({"orderId": order_id, "amount": "41.65", "currency": "EUR", "method": "card", "reference": reference});
+                firm.tenant.shop.post("/v1/payments", &format!("{number}-{reference}"), &payment).await.expect(201);
+            }
+            firm.settle().await;
+            firm.expect(" | 41.65, 41.65", &["payment_may_be_duplicate"]);
+            order_id
+        };
+
+        let order_id = charge_twice("twice").await;
+        firm.refund(&order_id, "1", "41.65", 3).await;
+        firm.settle().await;
+        firm.ship("twice", 3).await;
+        firm.expect("41.65 matched | 41.65, 41.65, -41.65", &[]);
+
+        // The second payment has never arrived, and staff cancel it as the issue says.
+        charge_twice("once").await;
+        let clerk = world.caller(TENANT, "clerk", &["operations:manage"]);
+        let resolve = async |decision: Value| {
+            let issue_id = world.rows("SELECT issue_id FROM issues WHERE state = 'open'")[0]["issue_id"].take();
+            let issue_id = issue_id.as_str().expect("an id");
+            clerk.post(&format!("/v1/issues/{issue_id}/resolve"), issue_id, &decision).await.expect(200);
+            firm.settle().await;
+        };
+        resolve(json!({"outcome": "answer", "answer": "only_once"})).await;
+        firm.expect(" | 41.65, 41.65", &["change_rejected"]);
+        firm.tenant.press("account.payment", "action_cancel");
+        resolve(json!({"outcome": "done", "reason": "Cancelled"})).await;
+        firm.ship("once", 3).await;
+        firm.expect("41.65 matched | 41.65", &[]);
+
+        // A refund that is not for an excess takes the sale back.
+        let order_id = firm.sell("refunded", ON_ORDER).await;
+        firm.refund(&order_id, "1", "41.65", 3).await;
+        firm.settle().await;
+        firm.expect(" | 41.65, -41.65", &[]);
+
+        let odoo = &firm.tenant.odoo;
+        assert_eq!(odoo.lines("state", "sale_order"), ["sale", "sale", "cancel"]);
+        assert_eq!(odoo.database.count("account_move WHERE move_type = 'out_refund'"), 0);
+        let open_items = "account_move_line WHERE parent_state = 'posted' AND amount_residual <> 0 \
+            AND account_id IN (SELECT id FROM account_account WHERE account_type = 'asset_receivable')";
+        assert_eq!(odoo.database.count(open_items), 0);
+        assert_eq!(world.count("order_checks WHERE verdict = 'agrees'"), 3);
     }
 
     async fn a_paid_order_is_invoiced_and_follows_its_edits(world: World) {
