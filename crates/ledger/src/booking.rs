@@ -141,6 +141,14 @@ pub enum Obstacle {
         /// The numbers of the unassigned bookings that may be that money.
         bookings: Vec<String>,
     },
+    /// The sale has outgoing payments that neither name a refund nor have exactly its amount, so the
+    /// service pays out nothing more for the order.
+    UnexplainedPayouts {
+        /// What the sale's outgoing payments lack of all the money that has gone back.
+        amount: Decimal,
+        /// The numbers of those payments.
+        bookings: Vec<String>,
+    },
     /// The refund may have bypassed the gateway, and nobody has said yet how its money went back.
     ReturnUnknown {
         /// Our id of the refund.

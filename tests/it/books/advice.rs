@@ -197,6 +197,10 @@ fn bookkeeping_issues() -> Vec<Issue> {
             amount: 10.into(),
             bookings: vec!["BNK/7".to_owned()],
         },
+        Obstacle::UnexplainedPayouts {
+            amount: 10.into(),
+            bookings: vec!["BNK/7".to_owned()],
+        },
         Obstacle::NoJournalCovers {
             refund_id: "r".to_owned(),
             amount: 10.into(),

@@ -622,6 +622,20 @@ on_either_database! {
         assert_eq!(order.check(&sale), "agrees");
     }
 
+    async fn a_booking_that_fits_no_refund_is_one_issue_until_net_paid_agrees(world: World) {
+        let order = PaidOrder::with_bookkeeping(&world).await;
+        let refund_id = order.refund().await;
+        let mut sale = order.credited_sale(&refund_id);
+
+        money(&mut sale).bookings.push(by_staff(-4));
+        assert_eq!(order.check(&sale), "differs payout_stopped");
+        order.assert_issue_says(&["outgoing payment of 6.00 EUR", "with the memo 'S00001'"]);
+        assert!(order.messages(BOOKKEEPING).is_empty());
+
+        money(&mut sale).bookings.push(by_staff(-6));
+        assert_eq!(order.check(&sale), "agrees");
+    }
+
     async fn a_stopped_payout_does_not_hide_a_larger_difference(world: World) {
         let order = PaidOrder::with_bookkeeping(&world).await;
         let refund_id = order.refund().await;

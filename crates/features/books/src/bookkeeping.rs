@@ -241,6 +241,11 @@ pub fn issues(obstacles: &[Obstacle], ledger: &Ledger, sale: &Sale) -> Vec<Issue
                 stopped_amount += *amount;
                 about_payouts.push((advice, choices(obstacle)));
             }
+            Obstacle::UnexplainedPayouts { amount, .. } => {
+                stopped_payouts.push(amount.normalize().to_string());
+                stopped_amount += *amount;
+                about_payouts.push((advice, choices(obstacle)));
+            }
             Obstacle::ReturnUnknown { refund_id, amount } => {
                 issues.extend(ask_how_returned(refund_id, *amount, ledger));
             }
@@ -340,6 +345,14 @@ fn advice(obstacle: &Obstacle, ledger: &Ledger, sale: &Sale) -> String {
                 bookings.join(", "),
             );
         }
+        Obstacle::UnexplainedPayouts { amount, bookings } => {
+            return format!(
+                "The service cannot tell which refund {} is for, so it books no further payout for \
+                 this order. Correct any booking that is wrong. {}",
+                bookings.join(" or "),
+                pay_out_by_hand(None, *amount, ledger, sale),
+            );
+        }
         // The issues of these have texts of their own.
         Obstacle::ReturnUnknown { .. } | Obstacle::Unproven { .. } => "",
         Obstacle::NoJournalCovers { refund_id, amount } => {
@@ -349,11 +362,11 @@ fn advice(obstacle: &Obstacle, ledger: &Ledger, sale: &Sale) -> String {
                 "Staff have replaced the payment that the service had booked, so staff must book \
                  the payout too."
             };
-            let next_step = pay_out_by_hand(refund_id, *amount, ledger, sale);
+            let next_step = pay_out_by_hand(Some(refund_id), *amount, ledger, sale);
             return format!("{cause} {next_step}");
         }
         Obstacle::PaidOutInWrongJournal { refund_id, amount } => {
-            let next_step = pay_out_by_hand(refund_id, *amount, ledger, sale);
+            let next_step = pay_out_by_hand(Some(refund_id), *amount, ledger, sale);
             return format!(
                 "It went back by bank, but the service has booked it in the payment's journal. \
                  Cancel or reverse that booking, and stop there if the ERP already has the bank's \
@@ -404,10 +417,16 @@ fn has_unlinked_invoice(sale: &Sale) -> bool {
     books.is_some_and(|books| books.has_unlinked_invoice)
 }
 
-/// Tells staff how to book a payout so that the service recognises it.
-fn pay_out_by_hand(refund_id: &str, amount: Decimal, ledger: &Ledger, sale: &Sale) -> String {
+/// Tells staff how to book a payout so that the service recognises it. A payout without a
+/// `refund_id` names only the sale.
+fn pay_out_by_hand(
+    refund_id: Option<&str>,
+    amount: Decimal,
+    ledger: &Ledger,
+    sale: &Sale,
+) -> String {
     let number = sale.number.as_deref().unwrap_or_default();
-    let name = ledger.refund(refund_id).map(payout_name);
+    let name = refund_id.and_then(|id| ledger.refund(id)).map(payout_name);
     let memo = format!("{number} {}", name.unwrap_or_default());
 
     format!(
@@ -442,7 +461,7 @@ pub fn issue_of_missing_step(step: &Booking, ledger: &Ledger, sale: &Sale) -> Is
         ),
         Booking::PayOut(payout) => (
             IssueCode::PayoutStopped,
-            pay_out_by_hand(&payout.refund_id, payout.amount, ledger, sale),
+            pay_out_by_hand(Some(&payout.refund_id), payout.amount, ledger, sale),
         ),
         Booking::Send { .. } => (IssueCode::InvoiceNotSent, "Send it in the ERP.".to_owned()),
     };

@@ -1,27 +1,20 @@
 //! Decides which refunds still have to be booked as outgoing payments, and in which journal.
 //!
 //! A customer pays 100 by card, and is refunded 30. The card provider has returned those 30, so the
-//! service books them in the card journal. If staff have already booked 10 to that customer for
-//! this sale, the service books only 20. A journal never pays out more than it has received.
+//! service books them in the card journal. A journal never pays out more than it has received. A
+//! refund that went back by bank is left to staff, and one that may have waits for an answer.
 //!
-//! A refund that went back by bank is left to staff, and one that may have waits for an answer.
+//! Staff book outgoing payments too. Such a booking is for a refund if it names that refund, or has
+//! exactly its amount. A booking of 10 does neither, and the service does not guess what it is for.
+//! It pays out nothing more for this order, and an issue says that 20 are still to be booked.
 
 use model::refund::ReturnedVia;
 use rust_decimal::Decimal;
 
 use super::{Obstacle, Payout};
 use crate::ledger::{Ledger, RefundEntry};
-use crate::sale::{ErpId, MoneyBooking, MoneyOrigin, MoneyStatus, SaleMoney, UnassignedMoney};
+use crate::sale::{ErpId, MoneyBooking, MoneyOrigin, MoneyStatus, SaleMoney};
 use crate::tolerance;
-
-/// A journal in which the service has booked a payment of the order.
-struct PaymentJournal<'a> {
-    id: &'a ErpId,
-    /// The customer on whose account that payment was booked.
-    payer: Option<&'a ErpId>,
-    /// What the journal still holds of the order's money.
-    left: Decimal,
-}
 
 /// The payouts that the refunds in `refund_ids` lack, each ready to be booked or with its obstacle.
 pub(super) fn missing(
@@ -30,60 +23,27 @@ pub(super) fn missing(
     invoiced_customer: Option<&ErpId>,
     refund_ids: &[String],
 ) -> Vec<Result<Payout, Obstacle>> {
+    let outgoing = OutgoingMoney::assign(ledger, money, refund_ids);
+    let mut missing: Vec<_> = outgoing.questions().map(Err).collect();
+
     // If staff have cancelled all that was received, the comparison reports that cause, and the
     // payouts wait. The questions do not, because an answer can make a payout due.
     let has_received = money.posted().any(|one| one.amount > Decimal::ZERO);
     if !has_received {
-        let questions = ledger.refunds().iter().filter_map(|refund| {
-            let unpaid = refund.moved() - paid_out_for(refund, money);
-            question_about(refund, unpaid, refund_ids)
-        });
-        return questions.map(Err).collect();
+        return missing;
     }
 
-    let money = &without_reversals(ledger, money);
-    let mut journals = payment_journals(ledger, money);
-
-    // The refunds that are left to staff come first. Staff's outgoing payments count for those
-    // refunds before ours, and those refunds use up their share of the journals too.
-    let mut refunds: Vec<&RefundEntry> = ledger.refunds().iter().collect();
-    refunds.sort_by_key(|refund| id_if_ours(refund, money, refund_ids).is_some());
-
-    // A refund that may have moved no money comes last. If it took a booking that is meant for one
-    // of ours, that one would be paid out twice.
-    refunds.sort_by_key(|refund| may_have_moved_no_money(refund, ledger));
-
-    // But a booking of exactly 30 is for the refund of 30, and not partly for staff's refund of 20.
-    refunds.sort_by_key(|refund| !has_booking_of_same_amount(refund, ledger, money));
-
-    // Staff can return two refunds with one booking that names only the first.
-    let mut paid_out_for_any_refund = paid_out_by_staff_without_refund(ledger, money);
-    for refund in &refunds {
-        let beyond_refund = paid_out_for(refund, money) - refund.moved();
-        paid_out_for_any_refund += beyond_refund.max(Decimal::ZERO);
-    }
-
-    let mut paid_out_for_deleted = paid_out_for_deleted_refunds(ledger, money);
-    let mut missing = Vec::new();
-    for refund in refunds {
-        let our_id = id_if_ours(refund, money, refund_ids);
-        let mut unpaid = (refund.moved() - paid_out_for(refund, money)).max(Decimal::ZERO);
-
-        let covered = unpaid.min(paid_out_for_any_refund);
-        paid_out_for_any_refund -= covered;
-        unpaid -= covered;
-
-        // Our payout of a deleted refund has left the payment's journal. It can stand for a later
-        // payout of ours, but not for money that has gone back by bank, or may have.
-        if our_id.is_some() {
-            let covered = unpaid.min(paid_out_for_deleted);
-            paid_out_for_deleted -= covered;
-            unpaid -= covered;
-        }
-
-        missing.extend(question_about(refund, unpaid, refund_ids).map(Err));
+    for refund in ledger.refunds() {
         missing.extend(payout_in_wrong_journal(refund, ledger, money).map(Err));
+    }
 
+    if !outgoing.unexplained.is_empty() {
+        missing.extend(outgoing.stop().map(Err));
+        return missing;
+    }
+
+    let mut journals = payment_journals(&outgoing);
+    for (refund, refund_id, mut unpaid) in outgoing.ours_to_pay() {
         for journal in &mut journals {
             let amount = unpaid.min(journal.left);
             if amount <= Decimal::ZERO || has_our_payout(refund, journal.id, money) {
@@ -92,22 +52,19 @@ pub(super) fn missing(
             journal.left -= amount;
             unpaid -= amount;
 
-            if let Some(refund_id) = our_id {
-                let payout = Payout {
-                    refund_id: refund_id.clone(),
-                    journal: journal.id.clone(),
-                    customer: payee(journal.payer, invoiced_customer, money).cloned(),
-                    amount,
-                };
-                missing.push(unless_possibly_paid_out(payout, refund, &money.unassigned));
-            }
+            let payout = Payout {
+                refund_id: refund_id.to_owned(),
+                journal: journal.id.clone(),
+                customer: payee(journal.payer, invoiced_customer, money).cloned(),
+                amount,
+            };
+            let obstacle = outgoing.possibly_paid_out(refund, refund_id, amount);
+            missing.push(obstacle.map_or(Ok(payout), Err));
         }
 
-        if let Some(refund_id) = our_id
-            && unpaid > Decimal::ZERO
-        {
+        if unpaid > Decimal::ZERO {
             missing.push(Err(Obstacle::NoJournalCovers {
-                refund_id: refund_id.clone(),
+                refund_id: refund_id.to_owned(),
                 amount: unpaid,
             }));
         }
@@ -116,30 +73,238 @@ pub(super) fn missing(
     missing
 }
 
-/// Whether nobody has confirmed that the refund's money went back. A refund that was booked by hand
-/// may only record a reversal, and the service cannot ask about such a refund.
-fn may_have_moved_no_money(refund: &RefundEntry, ledger: &Ledger) -> bool {
-    let is_booked_by_hand = refund.id.is_none();
-    let may_record_reversal = is_booked_by_hand && !ledger.reversals().is_empty();
-
-    refund.returned_via() == ReturnedVia::Unknown || may_record_reversal
+/// What an outgoing payment can be for.
+#[derive(Clone, Copy)]
+enum Purpose<'a> {
+    /// A refund that the service pays out, and our id of it.
+    OurRefund(&'a RefundEntry, &'a str),
+    /// The refund with this id, which the service would pay out if it knew that the money has left
+    /// the payment provider.
+    UnconfirmedRefund(&'a str),
+    /// Any other refund.
+    RefundOfStaff,
+    /// A chargeback.
+    Reversal,
+    /// Taking back what the ERP has received beyond the order's payments. Staff do that to correct
+    /// a mistake, and to move a payment to another customer.
+    Correction,
 }
 
-/// The obstacle of a refund whose `unpaid` part the service would pay out, if it knew that the money
-/// has left the payment provider.
-fn question_about(
-    refund: &RefundEntry,
-    unpaid: Decimal,
-    refund_ids: &[String],
-) -> Option<Obstacle> {
-    if refund.returned_via() != ReturnedVia::Unknown || unpaid <= Decimal::ZERO {
-        return None;
+impl<'a> Purpose<'a> {
+    fn of_refund(refund: &'a RefundEntry, money: &SaleMoney, refund_ids: &[String]) -> Self {
+        let Some(id) = refund.id.as_ref().filter(|id| refund_ids.contains(id)) else {
+            return Purpose::RefundOfStaff;
+        };
+        if refund.returned_via() == ReturnedVia::Unknown {
+            return Purpose::UnconfirmedRefund(id);
+        }
+
+        // A payout that staff have cancelled is not booked again.
+        let mut bookings = money.bookings.iter();
+        let was_cancelled =
+            bookings.any(|one| one.status == MoneyStatus::Cancelled && one.is_payout_of(refund));
+        if was_cancelled || !refund.returned_via().is_by_provider() {
+            return Purpose::RefundOfStaff;
+        }
+
+        Purpose::OurRefund(refund, id)
     }
 
-    Some(Obstacle::ReturnUnknown {
-        refund_id: id_if_listed(refund, refund_ids)?.clone(),
-        amount: unpaid,
-    })
+    /// Whether a booking that names no refund of the order can have this purpose.
+    ///
+    /// If it is ours, it has paid out a refund that the shop has since deleted. It has left the
+    /// payment's journal, so it stands for no money that has gone another way, or may have.
+    fn suits(self, booking: &MoneyBooking) -> bool {
+        booking.is_by_staff() || matches!(self, Purpose::OurRefund(..) | Purpose::Correction)
+    }
+
+    /// Whether the service would do the same next, whichever of the two a booking is for.
+    fn is_like(self, other: Purpose<'_>) -> bool {
+        use Purpose::{Correction, OurRefund, RefundOfStaff, Reversal};
+
+        matches!(
+            (self, other),
+            (OurRefund(..), OurRefund(..))
+                | (
+                    RefundOfStaff | Reversal | Correction,
+                    RefundOfStaff | Reversal | Correction
+                )
+        )
+    }
+}
+
+/// An order's outgoing money beside the sale's outgoing payments. Amounts are above zero.
+struct OutgoingMoney<'a> {
+    ledger: &'a Ledger,
+    money: &'a SaleMoney,
+    /// What no booking is assigned to. The refunds are oldest first.
+    unbooked: Vec<(Purpose<'a>, Decimal)>,
+    /// The bookings that are assigned to nothing, or that exceed the refund which they name. Each
+    /// has that amount.
+    unexplained: Vec<(&'a MoneyBooking, Decimal)>,
+    /// The bookings that are assigned to a reversal.
+    of_reversals: Vec<&'a MoneyBooking>,
+}
+
+impl<'a> OutgoingMoney<'a> {
+    /// Assigns the sale's outgoing payments by their names, and the others by their amounts.
+    fn assign(ledger: &'a Ledger, money: &'a SaleMoney, refund_ids: &[String]) -> Self {
+        let mut outgoing = OutgoingMoney {
+            ledger,
+            money,
+            unbooked: Vec::new(),
+            unexplained: Vec::new(),
+            of_reversals: Vec::new(),
+        };
+
+        for refund in ledger.refunds() {
+            let unpaid = refund.moved() - paid_out_for(refund, money);
+            let newest_payout = money.posted().filter(|one| one.is_payout_of(refund)).last();
+
+            if unpaid > Decimal::ZERO {
+                let purpose = Purpose::of_refund(refund, money, refund_ids);
+                outgoing.unbooked.push((purpose, unpaid));
+            } else if let Some(booking) = newest_payout
+                && unpaid < Decimal::ZERO
+            {
+                outgoing.unexplained.push((booking, -unpaid));
+            }
+        }
+        for entry in ledger.reversals() {
+            outgoing
+                .unbooked
+                .push((Purpose::Reversal, entry.reversal.amount));
+        }
+        let surplus = received_beyond_paid(ledger, money);
+        if surplus > Decimal::ZERO {
+            outgoing.unbooked.push((Purpose::Correction, surplus));
+        }
+
+        for booking in money.posted() {
+            let names_refund = ledger.refunds().iter().any(|one| booking.is_payout_of(one));
+            if booking.amount < Decimal::ZERO && !names_refund && !is_rounding(booking, ledger) {
+                outgoing.assign_by_amount(booking);
+            }
+        }
+
+        outgoing
+    }
+
+    /// Assigns a booking to what has exactly its amount, unless that would be a guess.
+    ///
+    /// One refund of 30 is the service's to pay out, and another of 30 has gone back by bank. A
+    /// booking of 30 may be for either, so it stays unexplained.
+    fn assign_by_amount(&mut self, booking: &'a MoneyBooking) {
+        let amount = -booking.amount;
+        let mut fitting = (self.unbooked.iter().enumerate())
+            .filter(|(_, (purpose, unbooked))| *unbooked == amount && purpose.suits(booking))
+            .map(|(place, (purpose, _))| (place, *purpose));
+
+        match fitting.next() {
+            Some((place, purpose)) if fitting.all(|(_, other)| purpose.is_like(other)) => {
+                self.unbooked.remove(place);
+                if matches!(purpose, Purpose::Reversal) {
+                    self.of_reversals.push(booking);
+                }
+            }
+            _ => self.unexplained.push((booking, amount)),
+        }
+    }
+
+    /// Each refund that the service has yet to pay out, with our id of it and its unpaid part.
+    fn ours_to_pay(&self) -> impl Iterator<Item = (&'a RefundEntry, &'a str, Decimal)> {
+        self.unbooked
+            .iter()
+            .filter_map(|(purpose, amount)| match *purpose {
+                Purpose::OurRefund(refund, id) => Some((refund, id, *amount)),
+                _ => None,
+            })
+    }
+
+    /// A question for each unbooked refund of which nobody has said how its money went back.
+    fn questions(&self) -> impl Iterator<Item = Obstacle> {
+        self.unbooked
+            .iter()
+            .filter_map(|(purpose, amount)| match *purpose {
+                Purpose::UnconfirmedRefund(id) => Some(Obstacle::ReturnUnknown {
+                    refund_id: id.to_owned(),
+                    amount: *amount,
+                }),
+                _ => None,
+            })
+    }
+
+    /// The obstacle of an order with unexplained bookings. `None` if the service has nothing to pay
+    /// out anyway, or if those bookings add up to all that is missing.
+    fn stop(&self) -> Option<Obstacle> {
+        let (refund, refund_id, _) = self.ours_to_pay().next()?;
+
+        let mut gone_back = Decimal::ZERO;
+        let mut to_correct = Decimal::ZERO;
+        for (purpose, amount) in &self.unbooked {
+            match purpose {
+                // Nobody is to book that money before the question about it is answered.
+                Purpose::UnconfirmedRefund(_) => {}
+                Purpose::Correction => to_correct += amount,
+                _ => gone_back += amount,
+            }
+        }
+
+        // What staff have booked out only to correct a surplus has returned nothing.
+        let unexplained: Decimal = self.unexplained.iter().map(|(_, amount)| amount).sum();
+        let amount = gone_back - (unexplained - to_correct).max(Decimal::ZERO);
+        if amount <= tolerance::booking(self.ledger.order().minor_unit()) {
+            return None;
+        }
+
+        if let Some(obstacle) = self.possibly_paid_out(refund, refund_id, amount) {
+            return Some(obstacle);
+        }
+
+        let bookings = self.unexplained.iter();
+        let numbers = bookings.filter_map(|(booking, _)| booking.number.clone());
+        Some(Obstacle::UnexplainedPayouts {
+            amount,
+            bookings: numbers.collect(),
+        })
+    }
+
+    /// The obstacle to paying out `amount`, if staff have booked an outgoing payment that nothing
+    /// ties to any sale, and that may be the same money.
+    ///
+    /// Any amount to the same customer may be, because staff can return several refunds at once. An
+    /// expense, a booking without a customer, or one that equals a chargeback may be only if it has
+    /// the amount of the payout or of its whole refund.
+    fn possibly_paid_out(
+        &self,
+        refund: &RefundEntry,
+        refund_id: &str,
+        amount: Decimal,
+    ) -> Option<Obstacle> {
+        let mut bookings = Vec::new();
+        for booking in &self.money.unassigned {
+            let paid_out = -booking.amount;
+            let has_same_amount = [amount, refund.moved()].contains(&paid_out);
+            let went_to_customer =
+                paid_out > Decimal::ZERO && booking.is_of_customer && !booking.is_expense;
+            let is_chargeback = self.unbooked.iter().any(|(purpose, unbooked)| {
+                matches!(purpose, Purpose::Reversal) && *unbooked == paid_out
+            });
+
+            if has_same_amount || (went_to_customer && !is_chargeback) {
+                bookings.push(booking.number.clone());
+            }
+        }
+
+        if bookings.is_empty() {
+            return None;
+        }
+        Some(Obstacle::PossiblyPaidOut {
+            refund_id: refund_id.to_owned(),
+            amount,
+            bookings,
+        })
+    }
 }
 
 /// The obstacle of a refund that the service has paid out, although its money went back by bank.
@@ -185,54 +350,13 @@ fn received_beyond_paid(ledger: &Ledger, money: &SaleMoney) -> Decimal {
     received - ledger.paid() - ledger.paid_ahead()
 }
 
-/// The sale's money without the bookings that staff have made for the order's reversals.
-///
-/// A customer is refunded 30, and charges 70 back. Staff's booking of 70 is for the chargeback, so
-/// it neither pays the refund out nor stops its payout.
-fn without_reversals(ledger: &Ledger, money: &SaleMoney) -> SaleMoney {
-    let mut rest = money.clone();
-
-    for entry in ledger.reversals() {
-        let amount = -entry.reversal.amount;
-
-        let of_sale = rest.bookings.iter().position(|booking| {
-            let names_refund = ledger.refunds().iter().any(|one| booking.is_payout_of(one));
-            let counts = booking.status == MoneyStatus::Posted;
-            counts && booking.is_by_staff() && !names_refund && booking.amount == amount
-        });
-        if let Some(place) = of_sale {
-            rest.bookings.remove(place);
-            continue;
-        }
-
-        if let Some(place) = rest.unassigned.iter().position(|one| one.amount == amount) {
-            rest.unassigned.remove(place);
-        }
-    }
-
-    rest
-}
-
-fn id_if_listed<'a>(refund: &'a RefundEntry, refund_ids: &[String]) -> Option<&'a String> {
-    refund.id.as_ref().filter(|id| refund_ids.contains(id))
-}
-
-/// The refund's id, if the service is to pay it out. A payout that staff have cancelled is not
-/// booked again, so its refund is left to staff.
-fn id_if_ours<'a>(
-    refund: &'a RefundEntry,
-    money: &SaleMoney,
-    refund_ids: &[String],
-) -> Option<&'a String> {
-    let was_cancelled = money
-        .bookings
-        .iter()
-        .any(|booking| booking.status == MoneyStatus::Cancelled && booking.is_payout_of(refund));
-    if was_cancelled || !refund.returned_via().is_by_provider() {
-        return None;
-    }
-
-    id_if_listed(refund, refund_ids)
+/// A journal in which the service has booked a payment of the order.
+struct PaymentJournal<'a> {
+    id: &'a ErpId,
+    /// The customer on whose account that payment was booked.
+    payer: Option<&'a ErpId>,
+    /// What the journal still holds of the order's money.
+    left: Decimal,
 }
 
 /// The journals from which the service may pay out, in the order of their first payments.
@@ -240,7 +364,8 @@ fn id_if_ours<'a>(
 /// A journal stays the service's when staff cancel our payment and enter it again there. Any other
 /// journal is reconciled by staff with their bank statements, which would book our payout again.
 /// If staff have deleted our payment, nothing shows which journal was the service's.
-fn payment_journals<'a>(ledger: &Ledger, money: &'a SaleMoney) -> Vec<PaymentJournal<'a>> {
+fn payment_journals<'a>(outgoing: &OutgoingMoney<'a>) -> Vec<PaymentJournal<'a>> {
+    let (ledger, money) = (outgoing.ledger, outgoing.money);
     let mut journals: Vec<PaymentJournal<'_>> = Vec::new();
 
     for booking in &money.bookings {
@@ -252,13 +377,17 @@ fn payment_journals<'a>(ledger: &Ledger, money: &'a SaleMoney) -> Vec<PaymentJou
             continue;
         }
 
-        let in_journal = money
-            .posted()
-            .filter(|one| one.journal.as_ref() == Some(id) && !is_rounding(one, ledger));
+        // A payment provider can still refund a payment that was charged back.
+        let is_in_journal = |one: &&MoneyBooking| one.journal.as_ref() == Some(id);
+        let counted = money.posted().filter(|one| !is_rounding(one, ledger));
+        let held: Decimal = counted.filter(is_in_journal).map(|one| one.amount).sum();
+        let reversals = outgoing.of_reversals.iter().copied().filter(is_in_journal);
+        let charged_back: Decimal = reversals.map(|one| -one.amount).sum();
+
         journals.push(PaymentJournal {
             id,
             payer: booking.customer.as_ref(),
-            left: in_journal.map(|one| one.amount).sum(),
+            left: held + charged_back,
         });
     }
 
@@ -276,14 +405,6 @@ fn is_rounding(booking: &MoneyBooking, ledger: &Ledger) -> bool {
     booking.is_by_staff() && is_tiny && !may_be_payout
 }
 
-/// Whether staff have paid out the amount of this refund, in one booking that names no refund.
-fn has_booking_of_same_amount(refund: &RefundEntry, ledger: &Ledger, money: &SaleMoney) -> bool {
-    money.posted().any(|booking| {
-        let names_refund = ledger.refunds().iter().any(|one| booking.is_payout_of(one));
-        booking.is_by_staff() && !names_refund && booking.amount == -refund.moved()
-    })
-}
-
 /// What is booked as paid out for this refund by name, as an amount above zero.
 fn paid_out_for(refund: &RefundEntry, money: &SaleMoney) -> Decimal {
     let payouts = money.posted().filter(|one| one.is_payout_of(refund));
@@ -296,61 +417,6 @@ fn has_our_payout(refund: &RefundEntry, journal: &ErpId, money: &SaleMoney) -> b
             && booking.is_payout_of(refund)
             && booking.journal.as_ref() == Some(journal)
     })
-}
-
-/// What the service has paid out for refunds that the shop has since deleted, as an amount above
-/// zero.
-fn paid_out_for_deleted_refunds(ledger: &Ledger, money: &SaleMoney) -> Decimal {
-    let payouts = money.posted().filter(|booking| {
-        let names_refund = ledger.refunds().iter().any(|one| booking.is_payout_of(one));
-        !booking.is_by_staff() && !names_refund && booking.amount < Decimal::ZERO
-    });
-    -payouts.map(|payout| payout.amount).sum::<Decimal>()
-}
-
-/// What staff have paid out without naming one of the order's refunds, as an amount above zero.
-///
-/// Staff also move a payment of 100 to another customer by booking 100 out and 100 in. The sale has
-/// then received 100 more than was paid. Such a pair has returned nothing, and is left out.
-///
-/// On one customer's account, the same pair can be a payment that was entered twice, and the payout
-/// of a refund of 100. It then counts as that payout, and the comparison reports the second payment.
-fn paid_out_by_staff_without_refund(ledger: &Ledger, money: &SaleMoney) -> Decimal {
-    let (mut incoming, outgoing): (Vec<&MoneyBooking>, Vec<&MoneyBooking>) = money
-        .posted()
-        .filter(|booking| booking.is_by_staff() && !is_rounding(booking, ledger))
-        .partition(|booking| booking.amount > Decimal::ZERO);
-
-    let mut surplus = received_beyond_paid(ledger, money);
-    let mut paid_out = Decimal::ZERO;
-    for booking in outgoing {
-        let mut refunds = ledger.refunds().iter();
-        if refunds.any(|refund| booking.is_payout_of(refund)) {
-            continue;
-        }
-
-        let amount = -booking.amount;
-        let may_be_payout = has_unpaid_refund_of(amount, ledger, money);
-        let other_half = incoming.iter().position(|entered| {
-            let moves_to_other_customer = entered.customer != booking.customer;
-            entered.amount == amount && (moves_to_other_customer || !may_be_payout)
-        });
-        match other_half {
-            Some(place) if amount <= surplus => {
-                incoming.remove(place);
-                surplus -= amount;
-            }
-            _ => paid_out += amount,
-        }
-    }
-
-    paid_out
-}
-
-/// Whether the order has a refund of this amount that no booking names.
-fn has_unpaid_refund_of(amount: Decimal, ledger: &Ledger, money: &SaleMoney) -> bool {
-    let mut refunds = ledger.refunds().iter();
-    refunds.any(|refund| refund.moved() == amount && paid_out_for(refund, money).is_zero())
 }
 
 /// The customer on whose account a payout is booked: the payer, unless staff have moved the money
@@ -367,35 +433,4 @@ fn payee<'a>(
     }
 
     invoiced_customer.or(payer)
-}
-
-/// Stops a payout if staff have booked an outgoing payment that nothing explains, and that may be
-/// the same money.
-///
-/// Any amount to the same customer may be, because staff can return several refunds at once. An
-/// expense, or a booking without a customer, may be only if it has the amount of the payout or of
-/// its whole refund.
-fn unless_possibly_paid_out(
-    payout: Payout,
-    refund: &RefundEntry,
-    unassigned: &[UnassignedMoney],
-) -> Result<Payout, Obstacle> {
-    let mut bookings = Vec::new();
-    for booking in unassigned {
-        let has_same_amount = [payout.amount, refund.moved()].contains(&-booking.amount);
-        let went_to_customer =
-            booking.amount < Decimal::ZERO && booking.is_of_customer && !booking.is_expense;
-        if has_same_amount || went_to_customer {
-            bookings.push(booking.number.clone());
-        }
-    }
-
-    if bookings.is_empty() {
-        return Ok(payout);
-    }
-    Err(Obstacle::PossiblyPaidOut {
-        refund_id: payout.refund_id,
-        amount: payout.amount,
-        bookings,
-    })
 }

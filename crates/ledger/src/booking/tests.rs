@@ -105,6 +105,9 @@ fn describe(obstacle: &Obstacle) -> String {
         Obstacle::PossiblyPaidOut {
             amount, bookings, ..
         } => format!("{amount} may be {}", bookings.join(" or ")),
+        Obstacle::UnexplainedPayouts { amount, bookings } => {
+            format!("{amount} left after {}", bookings.join(" and "))
+        }
         Obstacle::ReturnUnknown { amount, .. } => format!("ask about {amount}"),
         Obstacle::NoJournalCovers { amount, .. } => format!("{amount} uncovered"),
         Obstacle::NoEmailAddress { number } => format!("no address for {number}"),
@@ -290,8 +293,9 @@ fn a_journal_pays_out_no_more_than_it_has_received() {
         (TWO_REFUNDS, "staff 100", "30 uncovered"),
         (TWO_REFUNDS, "payment 100 cancelled", ""),
         (TWO_REFUNDS, "payment 100", "30 from card to anna"),
-        (TWO_REFUNDS, "payment 25, payment 9 in=wallet", "5 from card to anna, 9 from wallet to anna, 16 uncovered"),
-        (TWO_REFUNDS, "payment 15", "30 uncovered"),
+        (TWO_REFUNDS, "payment 25, payment 9 in=wallet", "25 from card to anna, 5 from wallet to anna"),
+        (TWO_REFUNDS, "payment 25, payment 9 in=wallet, staff -20", "5 from card to anna, 9 from wallet to anna, 16 uncovered"),
+        (TWO_REFUNDS, "payment 15", "15 from card to anna, 15 uncovered"),
     ]);
 }
 
@@ -304,16 +308,38 @@ fn a_refund_is_paid_out_once_whoever_has_booked_it() {
         (TWO_REFUNDS, "payment 100, payout 30 cancelled", ""),
         (TWO_REFUNDS, "payment 100, staff -30 for=30", ""),
         (TWO_REFUNDS, "payment 100, staff -10 for=30", "20 from card to anna"),
-        // Money without a refund's name counts for staff's own refund first.
+        // A booking without a refund's name is for the refund that has exactly its amount.
         (TWO_REFUNDS, "payment 100, staff -20", "30 from card to anna"),
-        (TWO_REFUNDS, "payment 100, staff -20, staff -20", "10 from card to anna"),
-        (TWO_REFUNDS, "payment 100, staff -20, staff -30", ""),
-        (TWO_REFUNDS, "payment 100, staff -45 in=bank", "5 from card to anna"),
-        (TWO_REFUNDS, "payment 100, payout 50 for=deleted", ""),
-        // Unless it has exactly the amount of ours.
         (TWO_REFUNDS, "payment 100, staff -30", ""),
-        // One booking returns both refunds, and names the first.
+        (TWO_REFUNDS, "payment 100, staff -20, staff -30", ""),
+    ]);
+}
+
+#[test]
+fn a_booking_that_fits_no_refund_stops_the_payouts_until_net_paid_agrees() {
+    #[rustfmt::skip]
+    check(only_second_payout, &[
+        (TWO_REFUNDS, "payment 100, staff -45 in=bank", "5 left after B-45"),
+        (TWO_REFUNDS, "payment 100, staff -45 in=bank, staff -5", ""),
+        (TWO_REFUNDS, "payment 100, staff -7, staff -8", "35 left after B-7 and B-8"),
+        (TWO_REFUNDS, "payment 100, staff -20, staff -20", "10 left after B-20"),
+        (TWO_REFUNDS, "payment 100, staff -25 for=20", "25 left after B-25"),
         (TWO_REFUNDS, "payment 100, staff -50 for=20", ""),
+        (TWO_REFUNDS, "payment 100, staff -60", ""),
+        // Staff have taken their mistake back.
+        (TWO_REFUNDS, "payment 100, staff -7, staff 7", "30 from card to anna"),
+        // The rest may be booked already.
+        (TWO_REFUNDS, "payment 100, staff -45, unassigned -5", "5 may be U-5"),
+    ]);
+
+    #[rustfmt::skip]
+    check(only_payouts, &[
+        // It matters which of two equal amounts is booked only if one of them is not ours to book.
+        ("pay 100, refund 30, refund 30.0", "payment 100, staff -30", "30.0 from card to anna"),
+        ("pay 100, refund 30, via 30 bank, refund 30.0", "payment 100, staff -30", "30.0 left after B-30"),
+        ("pay 100, reverse 30, refund 30", "payment 100, staff -30", "30 left after B-30"),
+        // The sum leaves out money that may not have gone back.
+        ("pay 100, refund 30, refund 20, via 20 unknown", "payment 100, staff -9", "ask about 20, 21 left after B-9"),
     ]);
 }
 
@@ -389,14 +415,14 @@ fn a_written_off_cent_is_no_part_of_a_payout() {
 }
 
 #[test]
-fn a_refund_that_replaces_a_deleted_one_is_paid_out_only_for_the_rest() {
+fn a_refund_that_replaces_a_deleted_one_is_not_paid_out_again() {
     #[rustfmt::skip]
     check(only_payouts, &[
-        ("pay 100, refund 10, delete 10, refund 30", "payment 100, payout 10", "20 from card to anna"),
+        ("pay 100, refund 10, delete 10, refund 30", "payment 100, payout 10", "20 left after B-10"),
+        ("pay 100, refund 30, delete 30, refund 30.0", "payment 100, payout 30", ""),
         ("pay 100, refund 30, delete 30, refund 10", "payment 100, payout 30", ""),
         // The old payout stands for no money that has gone another way, or may have.
-        ("pay 100, refund 30, delete 30, refund 10, via 10 unknown", "payment 100, payout 30", "ask about 10"),
-        ("pay 100, refund 30, delete 30, refund 10, via 10 bank, refund 40", "payment 100, payout 30", "10 from card to anna"),
+        ("pay 100, refund 30, delete 30, refund 30.0, via 30.0 unknown", "payment 100, payout 30", "ask about 30.0"),
     ]);
 }
 
@@ -414,9 +440,8 @@ fn refunds_are_still_paid_out_after_staff_have_moved_the_payment_to_a_company() 
         // Staff have also paid the refund out.
         (REFUNDED, "customer firm, payment 100, staff -100, staff 100 on=firm, staff -30 on=firm", ""),
         ("pay 100, refund 100", "customer firm, payment 100, staff -100, staff 100 on=firm, staff -100 on=firm", ""),
-        ("pay 100, refund 100", "customer firm, payment 100, staff -100, staff 100 on=firm", "100 from card to firm"),
-        // On one account, such a pair may be the refund and a payment that was entered twice.
-        ("pay 100, refund 100", "payment 100, staff -100 in=bank, staff 100 in=bank", ""),
+        // Such a pair may also be a full refund, and a payment that was entered twice.
+        ("pay 100, refund 100", "customer firm, payment 100, staff -100, staff 100 on=firm", "100 left after B-100"),
         ("pay 100, refund 100", "customer firm, payment 100 cancelled, staff 100 on=firm, staff -100 on=firm", ""),
         // Staff reconcile the bank themselves.
         (REFUNDED, "customer firm, payment 100 cancelled, staff 100 in=bank on=firm", "30 uncovered"),
