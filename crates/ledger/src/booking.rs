@@ -168,6 +168,11 @@ pub enum Obstacle {
         /// The document's number.
         number: String,
     },
+    /// Staff have made a document's PDF, and the ERP has not mailed it.
+    OnlyPrinted {
+        /// The document's number.
+        number: String,
+    },
     /// The ERP has sent a document, and its mail has not arrived.
     MailFailed {
         /// The document's number.

@@ -212,6 +212,9 @@ fn bookkeeping_issues() -> Vec<Issue> {
         Obstacle::NoEmailAddress {
             number: "INV/1".to_owned(),
         },
+        Obstacle::OnlyPrinted {
+            number: "INV/1".to_owned(),
+        },
         Obstacle::MailFailed {
             number: "INV/1".to_owned(),
         },

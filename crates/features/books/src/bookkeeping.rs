@@ -258,7 +258,9 @@ pub fn issues(obstacles: &[Obstacle], ledger: &Ledger, sale: &Sale) -> Vec<Issue
             | Obstacle::DraftCreditNote => {
                 issues.push(Issue::new(IssueCode::InvoicingIncomplete).detail(&advice));
             }
-            Obstacle::NoEmailAddress { number } | Obstacle::MailFailed { number } => {
+            Obstacle::NoEmailAddress { number }
+            | Obstacle::OnlyPrinted { number }
+            | Obstacle::MailFailed { number } => {
                 unsent_numbers.push(number.as_str());
                 if !about_mails.contains(&advice) {
                     about_mails.push(advice);
@@ -330,6 +332,10 @@ fn advice(obstacle: &Obstacle, ledger: &Ledger, sale: &Sale) -> String {
         Obstacle::NoEmailAddress { .. } => {
             "The customer has no valid e-mail address in the ERP. Enter one there and choose Check \
              again, or send a printed copy and choose Done."
+        }
+        Obstacle::OnlyPrinted { .. } => {
+            "Staff have made the PDF in the ERP without mailing it. Send it there and choose Check \
+             again, or choose Done if the customer has it."
         }
         Obstacle::MailFailed { .. } => {
             "The ERP's mail has failed or bounced, and the document's log there says why. Send it \

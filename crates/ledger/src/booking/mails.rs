@@ -1,7 +1,8 @@
 //! Decides which documents the ERP is to mail to the customer.
 //!
 //! A mail cannot be taken back. So the service has a document sent only if nobody has sent it yet,
-//! and leaves a mail that has failed to staff: a mail server may have taken it all the same.
+//! and leaves a mail that has failed to staff: a mail server may have taken it all the same. So it
+//! does with a document that staff have printed, and may have handed over.
 
 use super::Obstacle;
 use crate::sale::{ErpId, MailStatus, SaleBooks};
@@ -18,6 +19,7 @@ pub(super) fn missing(books: &SaleBooks) -> Vec<Result<ErpId, Obstacle>> {
             None | Some(MailStatus::Sent) => {}
             Some(MailStatus::Unsent) => missing.push(Ok(document.id.clone())),
             Some(MailStatus::NoAddress) => missing.push(Err(Obstacle::NoEmailAddress { number })),
+            Some(MailStatus::OnlyPrinted) => missing.push(Err(Obstacle::OnlyPrinted { number })),
             Some(MailStatus::Failed) => missing.push(Err(Obstacle::MailFailed { number })),
         }
     }

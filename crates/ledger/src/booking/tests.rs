@@ -111,6 +111,7 @@ fn describe(obstacle: &Obstacle) -> String {
         Obstacle::ReturnUnknown { amount, .. } => format!("ask about {amount}"),
         Obstacle::NoJournalCovers { amount, .. } => format!("{amount} uncovered"),
         Obstacle::NoEmailAddress { number } => format!("no address for {number}"),
+        Obstacle::OnlyPrinted { number } => format!("{number} only printed"),
         Obstacle::MailFailed { number } => format!("mail of {number} failed"),
         Obstacle::PaidOutInWrongJournal { amount, .. } => format!("take {amount} back"),
         Obstacle::Unproven {
@@ -138,6 +139,7 @@ fn our_posted_documents_are_sent_once_and_a_mail_holds_up_no_booking() {
     check(everything, &[
         (SHIPPED, "payment 100, invoice 100 mail=unsent", "send invoice 100"),
         (SHIPPED, "payment 100, invoice 100 mail=sent", ""),
+        (SHIPPED, "payment 100, invoice 100 mail=printed", "I1 only printed"),
         (SHIPPED, "payment 100, invoice 100", ""),
         (SHIPPED, "payment 100, invoice 100 reset mail=unsent", "DraftInvoice"),
         (REFUNDED, "payment 100, invoice 100 mail=unsent, credit 30 draft mail=unsent", "post credit 30, 30 from card to anna, send invoice 100, send credit 30"),

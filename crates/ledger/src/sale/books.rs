@@ -88,7 +88,10 @@ pub enum MailStatus {
     Unsent,
     /// Nobody has sent the document yet, and its addressee has no valid e-mail address.
     NoAddress,
-    /// The ERP has sent the document or is about to, or staff have printed it.
+    /// The ERP marks the document as sent, and has written no mail to its addressee. Staff have
+    /// made its PDF, and may have sent that in another way.
+    OnlyPrinted,
+    /// The ERP has sent the document, or is about to.
     Sent,
     /// The mail server has not taken the mail, or the mail has bounced.
     Failed,

@@ -25,7 +25,7 @@
 //! `matched`. Money and documents can be a `draft` or `cancelled`, and documents can be `reset`.
 //! An empty `in=` is no journal.
 //! A document states its taxes only with `tax=`. It is the service's to send only with `mail=`,
-//! which is `unsent`, `nowhere`, `sent` or `failed`.
+//! which is `unsent`, `nowhere`, `printed`, `sent` or `failed`.
 
 use rust_decimal::Decimal;
 
@@ -58,6 +58,7 @@ fn mail_status(word: &str) -> MailStatus {
     match word {
         "unsent" => MailStatus::Unsent,
         "nowhere" => MailStatus::NoAddress,
+        "printed" => MailStatus::OnlyPrinted,
         "sent" => MailStatus::Sent,
         "failed" => MailStatus::Failed,
         _ => panic!("unknown status of a mail: {word}"),

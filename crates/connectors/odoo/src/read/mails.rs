@@ -39,10 +39,7 @@ pub(super) fn status(document: &Json) -> Option<MailStatus> {
 
     // Odoo sets this flag as soon as it has made the PDF, even if no mail leaves.
     if is_set(document, "is_move_sent") {
-        if has_last_mail_failed(document) {
-            return Some(MailStatus::Failed);
-        }
-        return Some(MailStatus::Sent);
+        return Some(status_of_last_mail(document));
     }
 
     match text(document, &["partner_id", "email_normalized"]) {
@@ -51,17 +48,22 @@ pub(super) fn status(document: &Json) -> Option<MailStatus> {
     }
 }
 
-/// Whether the newest mail to the document's addressee has failed. Mails to staff who follow the
+/// What has become of the newest mail to the document's addressee. Mails to staff who follow the
 /// document do not count.
-fn has_last_mail_failed(document: &Json) -> bool {
+fn status_of_last_mail(document: &Json) -> MailStatus {
     let addressee = linked_id(document, "partner_id");
     let newest = log(document)
         .flat_map(|entry| records(entry, "notification_ids"))
         .filter(|notification| linked_id(notification, "res_partner_id") == addressee)
         .max_by_key(|notification| id(notification, &["id"]));
 
-    let status = newest.and_then(|notification| notification.text("notification_status"));
-    matches!(status, Some("exception" | "bounce"))
+    let Some(notification) = newest else {
+        return MailStatus::OnlyPrinted;
+    };
+    match notification.text("notification_status") {
+        Some("exception" | "bounce") => MailStatus::Failed,
+        _ => MailStatus::Sent,
+    }
 }
 
 fn log(document: &Json) -> impl Iterator<Item = &Json> {
@@ -94,6 +96,7 @@ mod tests {
         for (mails, expected) in [
             (&[(7, "sent")][..], MailStatus::Sent),
             (&[(7, "ready")], MailStatus::Sent),
+            (&[(3, "sent")], MailStatus::OnlyPrinted),
             (&[(7, "exception")], MailStatus::Failed),
             (&[(7, "bounce"), (3, "sent")], MailStatus::Failed),
             (&[(7, "exception"), (7, "sent")], MailStatus::Sent),
@@ -105,12 +108,17 @@ mod tests {
     }
 
     #[test]
-    fn a_document_is_unsent_until_odoo_has_made_or_queued_its_pdf() {
+    fn a_document_is_not_sent_by_making_its_pdf() {
         for (email, flag, expected) in [
             (json!("anna@example.com"), "other", MailStatus::Unsent),
             (json!("anna@example.com"), "is_being_sent", MailStatus::Sent),
             (json!(false), "other", MailStatus::NoAddress),
-            (json!(false), "is_move_sent", MailStatus::Sent),
+            (json!(false), "is_move_sent", MailStatus::OnlyPrinted),
+            (
+                json!("anna@example.com"),
+                "is_move_sent",
+                MailStatus::OnlyPrinted,
+            ),
         ] {
             assert_eq!(status_of(&email, flag, &[]), Some(expected), "{flag}");
         }
