@@ -119,7 +119,7 @@ impl Command for ResolveIssue {
 
         match resolution {
             IssueResolution::Answer(answer) => self.answer(tx, &open, order, answer),
-            _ => self.decide(tx, &open, order, resolution),
+            _ => self.decide(tx, open, order, resolution),
         }
     }
 }
@@ -177,11 +177,20 @@ impl ResolveIssue {
     fn decide(
         self,
         tx: &mut Tx<'_>,
-        open: &StoredIssue,
+        mut open: StoredIssue,
         order: Option<OrderRow>,
         resolution: IssueResolution,
     ) -> Result<CommandOutput, CommandError> {
-        apply(tx, open, resolution)?;
+        // Closing the issue of a refund books that refund by hand, with these lines.
+        let refunded_lines = &mut open.issue.params.lines;
+        if let Some(order) = &order
+            && !refunded_lines.is_empty()
+        {
+            let ledger = stored_ledger::load(tx.db, &tx.request.tenant_id, order)?;
+            stored_ledger::note_returned_pieces(refunded_lines, &ledger);
+        }
+
+        apply(tx, &open, resolution)?;
 
         let (state, decision) = match resolution {
             IssueResolution::Retry => ("waiting", "retry"),

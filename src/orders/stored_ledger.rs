@@ -6,6 +6,7 @@ use ledger::{BookedByHand, Fulfilment, Ledger, RefundEntry, ReversedPayment, Sto
 use model::money::exact;
 use model::order::Order;
 use model::refund::RefundedLine;
+use model::shipment::ShippedLine;
 use rust_decimal::Decimal;
 
 use super::rows::order::booked_by_hand::{ManualBooking, ManualKind, ManualLine};
@@ -241,6 +242,18 @@ pub fn count_booked_by_hand(ledger: &mut Ledger, bookings: &[ManualBooking]) {
     ledger.add_booked_by_hand(money);
 }
 
+/// Notes in the lines of a refund that is about to be booked by hand which of their pieces have come
+/// back. The refund is counted anew at each load, and must not take a later return for its own.
+pub fn note_returned_pieces(lines: &mut [ManualLine], ledger: &Ledger) {
+    for line in lines {
+        let ordered = ledger.order().line(&line.line_id);
+        let outstanding = ordered.map(|ordered| ledger.goods_of(ordered).outstanding_return());
+
+        let returned = exact(&line.qty).min(outstanding).unwrap_or_default();
+        line.returned = Some(returned.normalize().to_string());
+    }
+}
+
 /// What a booking adds to the balance. `None` if it has no amount in the order's `currency`.
 fn money_of(booking: &ManualBooking, currency: &str) -> Option<BookedByHand> {
     if booking.currency.as_deref() != Some(currency) {
@@ -255,6 +268,7 @@ fn money_of(booking: &ManualBooking, currency: &str) -> Option<BookedByHand> {
         ManualKind::Refund | ManualKind::RefundBeforePayment => Some(BookedByHand::Refund {
             amount,
             items: booking.lines.iter().filter_map(refunded_line).collect(),
+            returns: booking.lines.iter().map(returned_line).collect(),
             is_before_payment: booking.kind == ManualKind::RefundBeforePayment,
         }),
         // A deleted refund is left out when the refunds are loaded.
@@ -268,4 +282,62 @@ fn refunded_line(line: &ManualLine) -> Option<RefundedLine> {
         qty: exact(&line.qty)?,
         amount: Some(exact(&line.amount)?),
     })
+}
+
+fn returned_line(line: &ManualLine) -> Option<ShippedLine> {
+    Some(ShippedLine {
+        line_id: line.line_id.clone(),
+        qty: exact(line.returned.as_deref()?)?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use ledger::{LedgerEvent, StateEvent};
+    use model::body::Body;
+
+    use super::*;
+
+    fn parse<T: Body>(text: &str) -> T {
+        T::parse(&model::json::parse(text.as_bytes()).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn a_refund_booked_by_hand_is_for_no_later_return() {
+        let order = parse(
+            r#"{"customerId":"c","currency":"EUR","totals":{"gross":"30"},"items":[
+            {"lineId":"1","sku":"MUG","qty":3,"total":"30"}]}"#,
+        );
+        let two_mugs =
+            r#"{"orderId":"o","externalShipmentId":"s","items":[{"lineId":"1","qty":2}]}"#;
+        let one_mug = r#"{"latest":"r","items":[{"lineId":"1","qty":1}]}"#;
+
+        let exported = Ledger::new(order).apply(&LedgerEvent::State(StateEvent::Exported));
+        let shipped = exported
+            .unwrap()
+            .apply(&LedgerEvent::Shipped(parse(two_mugs)))
+            .unwrap();
+        let returned = shipped
+            .apply(&LedgerEvent::Returned(parse(one_mug)))
+            .unwrap();
+
+        // The ledger at the booking, and then the mugs that are open and outstanding after the return.
+        for (at_booking, expected) in [(&shipped, [0, 1]), (&returned, [1, 0])] {
+            let mut booking: ManualBooking = serde_json::from_str(
+                r#"{"kind":"refund","subject":"7","amount":"10","currency":"EUR","paid_at":null,
+                "lines":[{"line_id":"1","qty":"1","amount":"10"}]}"#,
+            )
+            .unwrap();
+            note_returned_pieces(&mut booking.lines, at_booking);
+
+            let mut loaded = returned.clone();
+            count_booked_by_hand(&mut loaded, &[booking]);
+
+            let mugs = loaded.goods_of(&loaded.order().items[0]);
+            assert_eq!(
+                [mugs.open(), mugs.outstanding_return()],
+                expected.map(Decimal::from)
+            );
+        }
+    }
 }

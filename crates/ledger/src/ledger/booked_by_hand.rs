@@ -2,10 +2,12 @@
 //! never sends it.
 
 use model::refund::{Refund, RefundedLine};
+use model::shipment::ShippedLine;
 use model::time::Timestamp;
 use rust_decimal::Decimal;
 
-use super::Ledger;
+use super::goods::qty_of_line;
+use super::{Ledger, Split};
 
 /// A payment or a refund of the shop that was booked by hand. Amounts are in the order's currency.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +25,9 @@ pub enum BookedByHand {
         amount: Decimal,
         /// The lines that the refund names. Empty if they could not be read.
         items: Vec<RefundedLine>,
+        /// Those of its pieces that had come back when it was booked. If that was not stored, the
+        /// returns that are outstanding now count.
+        returns: Option<Vec<ShippedLine>>,
         /// Whether it was granted before the payment, and so moved no money.
         is_before_payment: bool,
     },
@@ -35,6 +40,8 @@ impl Ledger {
         let refunds_before = self.refunds.len();
 
         let mut refunds = Vec::new();
+        let mut returns_of_waived = Vec::new();
+        let mut returns_of_others = Vec::new();
         for booking in bookings {
             match booking {
                 BookedByHand::Payment { amount, paid_at } => {
@@ -43,13 +50,16 @@ impl Ledger {
                 BookedByHand::Refund {
                     amount,
                     items,
+                    returns,
                     is_before_payment,
                 } => {
                     let refund = self.refund_booked_by_hand(amount, items);
                     if is_before_payment {
                         self.add_waived_refund(refund);
+                        returns_of_waived.push(returns);
                     } else {
                         refunds.push((None, refund));
+                        returns_of_others.push(returns);
                     }
                 }
             }
@@ -60,11 +70,16 @@ impl Ledger {
         self.limit_credits_to_total(refunds_before);
 
         // Their pieces count like those of any other refund, so an unshipped one no longer ships.
-        for mut entry in self.refunds.split_off(refunds_before) {
+        let added = self.refunds.split_off(refunds_before).into_iter();
+        let known_returns = returns_of_waived.into_iter().chain(returns_of_others);
+        for (mut entry, returns) in added.zip(known_returns) {
             let items = &mut entry.split.items;
             items.retain(|item| self.order.line(&item.line_id).is_some());
 
-            self.assign_credited_pieces(&mut entry.split);
+            match returns {
+                Some(returns) => assign_to_returns(&mut entry.split, &returns),
+                None => self.assign_credited_pieces(&mut entry.split),
+            }
             self.refunds.push(entry);
         }
 
@@ -161,6 +176,20 @@ impl Ledger {
             taxes: Vec::new(),
             refunded_at: None,
             returned_via: None,
+        }
+    }
+}
+
+/// Assigns a refund's credited pieces to the `returns` that it was booked for.
+///
+/// A customer has received two of three mugs, and one mug is refunded. That refund is for the third
+/// mug. It stays so if a mug comes back later, which is then a return of its own.
+fn assign_to_returns(split: &mut Split, returns: &[ShippedLine]) {
+    for item in &split.items {
+        let qty = item.qty.min(qty_of_line(returns, &item.line_id));
+        if !qty.is_zero() {
+            let line_id = item.line_id.clone();
+            split.returns.push(ShippedLine { line_id, qty });
         }
     }
 }

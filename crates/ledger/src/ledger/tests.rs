@@ -388,6 +388,7 @@ fn the_pieces_of_a_refund_booked_by_hand_count_like_those_of_any_other() {
         by_hand.add_booked_by_hand([BookedByHand::Refund {
             amount: 10.into(),
             items: sent.refunds[0].refund.items.clone(),
+            returns: Some(sent.refunds[0].split.returns.clone()),
             is_before_payment: by_hand.paid.is_zero(),
         }]);
 
@@ -402,6 +403,7 @@ fn a_refund_booked_by_hand_credits_no_more_than_the_total() {
     ledger.add_booked_by_hand([BookedByHand::Refund {
         amount: 100.into(),
         items: Vec::new(),
+        returns: None,
         is_before_payment: false,
     }]);
 

@@ -58,6 +58,10 @@ pub struct ManualLine {
     pub qty: String,
     /// The refunded amount, including tax.
     pub amount: String,
+    /// How much of `qty` had come back when the refund was booked. `None` until it is booked, and in
+    /// a booking that was stored without it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub returned: Option<String>,
 }
 
 impl ManualBooking {

@@ -629,6 +629,7 @@ impl<'a> InboxPlanner<'a> {
                 line_id: line.line_id.clone(),
                 qty: line.qty.to_string(),
                 amount: line.amount.to_string(),
+                returned: None,
             });
         }
 
