@@ -452,6 +452,18 @@ impl Outgoing {
         })
     }
 
+    /// The order's ledger at the time of this attempt, for a driver that
+    /// [follows](Driver::follows_ledger) it.
+    ///
+    /// # Errors
+    /// Those of [`Outgoing::order`], if nothing has happened to the order since it was accepted.
+    pub fn current_ledger(&self) -> Result<Ledger, Failure> {
+        match self.ledger.as_deref() {
+            Some(ledger) => Ok(ledger.clone()),
+            None => Ok(Ledger::new(self.order()?)),
+        }
+    }
+
     /// Whether the message may have the ERP mail a document to the customer.
     #[must_use]
     pub fn sends_documents(&self) -> bool {

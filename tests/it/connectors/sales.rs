@@ -5,6 +5,7 @@ use std::time::Duration;
 use connector::Failure;
 use connector::erp::{Gateway, MessageType, Outgoing};
 use connector::outcome::FailureKind;
+use ledger::{Ledger, OrderState, StoredLedger};
 use order_service::config::Secrets;
 use order_service::connections::connection::{Connection, Destination};
 use serde_json::{Value, json};
@@ -29,13 +30,24 @@ pub fn gateway(connection: &Connection) -> Box<dyn Gateway> {
         .unwrap_or_else(|failure| panic!("{failure}"))
 }
 
-/// A refund of this order, in its first attempt.
+/// The only refund of this order, in its first attempt, with the ledger that the relay would load.
 pub fn refund(reference: &str, order: &Value, refund: &Value) -> Outgoing {
     let sent = delivery(MessageType::RefundCreated, reference, order);
     let mut payload: Value = serde_json::from_str(&sent.payload).expect("it is JSON");
     payload["refund"] = refund.clone();
-    Outgoing::new(&sent.message_id, &payload.to_string(), 1, sent.now)
-        .expect("the payload can be read")
+    let mut message = Outgoing::new(&sent.message_id, &payload.to_string(), 1, sent.now)
+        .expect("the payload can be read");
+
+    let content = message.content.clone();
+    let mut ledger = Ledger::from_stored(StoredLedger {
+        state: OrderState::Confirmed,
+        ..StoredLedger::new(content.order.expect("the order can be read"))
+    });
+    let refund = content.refund.expect("the refund can be read");
+    ledger.add_refunds_without_split(vec![(content.refund_id, refund)]);
+
+    message.ledger = Some(Box::new(ledger));
+    message
 }
 
 /// A message in its first attempt; `content` is the order or the payment.

@@ -113,10 +113,7 @@ fn read_message(
     let request = message.content.bookkeeping.as_ref().ok_or_else(|| {
         Failure::Rejected("the stored message does not say what to book".to_owned())
     })?;
-    let ledger = match message.ledger.as_deref() {
-        Some(ledger) => ledger.clone(),
-        None => Ledger::new(message.order()?),
-    };
+    let ledger = message.current_ledger()?;
 
     let options = booking_options(session.options, request, &ledger);
     Ok((ledger, options))

@@ -3,10 +3,9 @@
 use connector::Failure;
 use connector::erp::{MessageType, Outgoing};
 use ledger::tax::{country, restated};
-use ledger::{Ledger, RefundEntry, Split, Stop, StoredLedger, tolerance};
+use ledger::{Ledger, RefundEntry, Stop, tolerance};
 use model::order::diff::{self, ChangedField, OrderChange};
 use model::order::{Order, OrderLine};
-use model::refund::Refund;
 use rust_decimal::Decimal;
 
 /// The ledger that a sale is to follow, and the message that triggers the change.
@@ -24,10 +23,7 @@ pub(super) struct Goal<'a> {
 
 impl<'a> Goal<'a> {
     pub(super) fn of(message: &'a Outgoing) -> Result<Goal<'a>, Failure> {
-        let ledger = match message.ledger.as_deref() {
-            Some(ledger) => ledger.clone(),
-            None => ledger_in_payload(message)?,
-        };
+        let ledger = message.current_ledger()?;
 
         // A hold or a release changes no content, like an amendment of an order to itself. So the
         // lines keep what staff have changed in Odoo.
@@ -140,37 +136,4 @@ fn kinds_of_tax(line: &OrderLine) -> Vec<(Option<Decimal>, Option<&str>)> {
     taxes
         .map(|tax| (tax.rate, tax.category.as_deref()))
         .collect()
-}
-
-/// The ledger as far as the message's payload tells it.
-fn ledger_in_payload(message: &Outgoing) -> Result<Ledger, Failure> {
-    let content = &message.content;
-    let mut stored = StoredLedger::new(message.order()?);
-
-    for credit in content.earlier_refunds.iter().flatten() {
-        stored.refunds.push(whole_credit(None, credit));
-    }
-    if message.message_type == MessageType::RefundCreated
-        && let Some(credit) = &content.refund
-    {
-        let id = content.refund_id.clone();
-        stored.refunds.push(whole_credit(id, credit));
-    }
-
-    if message.message_type == MessageType::OrderReopened {
-        stored.awaits_payment = content.held;
-    } else if content.releases_hold {
-        stored.awaits_payment = false;
-    }
-
-    Ok(Ledger::from_stored(stored))
-}
-
-/// A refund that repays nothing. A payload states only the credit of each refund.
-fn whole_credit(id: Option<String>, credit: &Refund) -> RefundEntry {
-    RefundEntry {
-        id,
-        refund: credit.clone(),
-        split: Split::whole_credit(credit.items.clone()),
-    }
 }
