@@ -164,13 +164,12 @@ fn payment_reversed(ledger: &Ledger, about_goods: &str) -> Option<Issue> {
         return None;
     }
 
-    let mut detail = about_goods.to_owned();
-    if has_returned_money_by_hand(ledger) {
-        detail += " If a refund that was booked by hand only records that reversal, the money is \
-                   counted twice. Do not ask the customer for that part, and choose Done once any \
-                   rest is paid.";
+    let issue = issue_about_amount(IssueCode::PaymentReversed, amount, ledger).detail(about_goods);
+    if let Some(net_sale) = ledger.balance().net_sale()
+        && has_returned_money_by_hand(ledger)
+    {
+        return Some(without_amount(issue, net_sale, ledger));
     }
-    let issue = issue_about_amount(IssueCode::PaymentReversed, amount, ledger).detail(&detail);
 
     let can_be_cancelled = ledger.state().is_active() && ledger.fulfilment() == Fulfilment::Open;
     if can_be_cancelled {
@@ -185,6 +184,28 @@ fn payment_reversed(ledger: &Ledger, about_goods: &str) -> Option<Issue> {
     }
 
     Some(issue)
+}
+
+/// Makes the issue of a reversal name no amount, and ask the operator to find it.
+///
+/// A customer pays 100 and charges 10 back. A refund of 30 is booked by hand, and staff may have
+/// returned only 20 of it. The customer then owes nothing, and otherwise 10.
+fn without_amount(mut issue: Issue, net_sale: Decimal, ledger: &Ledger) -> Issue {
+    issue.params.amount = None;
+    issue.params.currency = None;
+
+    let question = format!(
+        "A refund that was booked by hand may include that money. By your statements, have you \
+         kept less than {} of the customer's money?",
+        format_money(net_sale.max(Decimal::ZERO), ledger)
+    );
+    issue.advice(&question).choices(&[
+        (
+            "Yes",
+            "collect the rest, record it here as a further payment, and then choose Done",
+        ),
+        ("No", "choose Done"),
+    ])
 }
 
 /// Whether money counts as returned for a refund that was booked by hand. The service cannot

@@ -98,8 +98,8 @@ fn follow_text(world: &mut World, issue: &Issue) {
         }
         code if is_by_hand(code) => enter_by_hand(world, issue),
         IssueCode::PaidNotRefunded => refund(world, amount),
-        IssueCode::PaymentReversed if issue.text().contains("counted twice") => {
-            collect_unless_counted_twice(world, issue, amount);
+        IssueCode::PaymentReversed if issue.params.amount.is_none() => {
+            collect_by_statements(world, issue);
         }
         IssueCode::PaymentDue | IssueCode::PaymentReversed => world.record_transfer(amount),
         IssueCode::PaymentInDoubt => world.in_shop(Webhook::Once, |shop, _| shop.reopen()),
@@ -139,17 +139,13 @@ fn follow_text(world: &mut World, issue: &Issue) {
     }
 }
 
-/// Collects `amount`, less what the refunds that were booked by hand have left to a chargeback.
-/// Closes the issue if that leaves nothing.
-fn collect_unless_counted_twice(world: &mut World, issue: &Issue, amount: i64) {
-    let ledger = &world.service.ledger;
-    let counted_twice: i64 = (world.shop.refunds.iter())
-        .filter(|refund| ledger.refund(&refund.tick.to_string()).is_none())
-        .map(|refund| refund.unreturned)
-        .sum();
+/// Collects what the bank's statements lack of the net sale. Closes the issue if that is nothing.
+fn collect_by_statements(world: &mut World, issue: &Issue) {
+    let net_sale = whole(world.service.ledger.balance().net_sale().unwrap());
+    let missing = net_sale.max(0) - world.shop.cash;
 
-    if amount > counted_twice {
-        world.record_transfer(amount - counted_twice);
+    if missing > 0 {
+        world.record_transfer(missing);
     } else {
         world.service.close(issue);
     }
