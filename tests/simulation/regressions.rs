@@ -556,6 +556,29 @@ fn the_tax_of_a_cancelled_order_is_compared_although_it_is_reduced_below_its_cre
     assert_properties_hold(setup, &events.map(Step::plain));
 }
 
+/// The posted credit note of the deleted refund has too much tax at 19 %, by about as much as the
+/// draft for the refund of only the tax has too little.
+#[test]
+fn a_credit_note_without_its_stated_tax_is_not_posted_although_the_sum_is_right() {
+    let events = [
+        Edit(0, -1),
+        Event::RefundAmount(3),
+        Event::RefundAmount(20),
+        ShipAll,
+        DeleteRefund,
+        RefundPiece(1),
+        Event::RefundTax,
+        RefundPiece(1),
+    ];
+    let setup = Setup {
+        method: Method::CashOnDelivery,
+        ordered: [1, 2],
+        invoice: Some(InvoiceWhen::Shipped),
+        ..BY_CARD
+    };
+    world_after(setup, &events);
+}
+
 /// Plays the events without any disturbance, on an order that is invoiced when it is paid.
 fn assert_hold_when_invoiced(ordered: [i64; 2], events: &[Event]) {
     let setup = Setup {

@@ -9,7 +9,8 @@
 //!   other rates. If credits take the whole sale back, the invoices alone must have the order's tax.
 //! - The credit note of a refund passes if it equals its credit. It follows its invoice in all else.
 //! - Any credit note passes if all documents together give the net sale and the tax. That covers a
-//!   correction, and a refund of which staff have already credited a part.
+//!   correction, and a refund of which staff have already credited a part. It does not cover a note
+//!   that lacks a tax which the shop has stated apart from the refund's lines.
 //!
 //! A figure that the order or the sale lacks is not checked.
 
@@ -159,6 +160,12 @@ impl Proof<'_> {
     fn flaw_of_credit_note(&self, note: &SaleDocument, refund_id: &str) -> Option<Flaw> {
         let flaw = self.difference_to_credit(note, refund_id)?;
 
+        // Errors of other documents can happen to make up for a wrong tax. The customer would still
+        // get a credit note that contradicts the shop.
+        if matches!(flaw, Flaw::Tax { .. }) && self.has_tax_of_its_own(refund_id) {
+            return Some(flaw);
+        }
+
         let are_documents_right =
             self.has_total() && self.is_all_invoiced() && self.flaw_of_correction().is_none();
         if are_documents_right {
@@ -166,6 +173,16 @@ impl Proof<'_> {
         }
 
         Some(flaw)
+    }
+
+    /// Whether the shop states a tax for a refund that its lines do not explain, as for a refund of
+    /// only the tax. That no longer matters once the whole sale is taken back.
+    fn has_tax_of_its_own(&self, refund_id: &str) -> bool {
+        let expected = ExpectedTax::of(self.ledger, self.books);
+        let credit = expected.as_ref().and_then(|tax| tax.credit(refund_id));
+
+        credit.is_some_and(|credit| credit.is_unexplained)
+            && !self.ledger.balance().is_fully_refunded()
     }
 
     /// In what the credit note of a refund differs from that refund's credit.
