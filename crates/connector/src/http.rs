@@ -25,7 +25,7 @@ use url::{Position, Url};
 use super::Failure;
 use crate::deadline::await_response;
 use crate::socket::{self, Socket, Stream};
-use crate::{Secrets, address, traceparent};
+use crate::{Redactor, Secrets, address, traceparent};
 
 mod response;
 #[cfg(test)]
@@ -136,7 +136,7 @@ pub struct Client {
     timeout: Duration,
     allow_private: bool,
     peer: Peer,
-    secrets: Secrets,
+    redactor: Redactor,
 }
 
 impl Client {
@@ -154,17 +154,32 @@ impl Client {
             timeout,
             allow_private,
             peer: Peer::Erp,
-            secrets: Secrets::default(),
+            redactor: Redactor::default(),
         }
     }
 
-    /// The same client, which [removes](Secrets::redact) these secrets from every error response.
+    /// The same client, whose responses are [quoted](Response::quote) without these secrets.
     #[must_use]
     pub fn redacting(self, secrets: &Secrets) -> Client {
         Client {
-            secrets: secrets.clone(),
+            redactor: Redactor::new(secrets),
             ..self
         }
+    }
+
+    /// The same client for the connection at `url`. A token in that URL counts as a secret too.
+    #[must_use]
+    pub fn redacting_url(&self, url: &Url) -> Client {
+        Client {
+            redactor: self.redactor.with_url(url),
+            ..self.clone()
+        }
+    }
+
+    /// What removes the secrets from a quote, for a caller that no longer has the [`Response`].
+    #[must_use]
+    pub fn redactor(&self) -> &Redactor {
+        &self.redactor
     }
 
     /// The same client for another peer. A new client talks to an ERP.
@@ -222,7 +237,7 @@ impl Client {
         };
 
         let mut response = response.unwrap_or_else(|_| Err(response_timeout(self.peer)))?;
-        response.redact_error(&self.secrets);
+        response.redactor = self.redactor.clone();
         Ok(response)
     }
 
@@ -360,6 +375,7 @@ async fn read_response(
         headers: head.headers,
         body,
         elapsed: started.elapsed(),
+        redactor: Redactor::default(),
     })
 }
 

@@ -19,5 +19,5 @@ pub mod stock;
 pub mod traceparent;
 
 pub use outcome::{Failure, Receipt};
-pub use secrets::{SECRET_PREFIX, Secrets};
+pub use secrets::{Redactor, SECRET_PREFIX, Secrets};
 pub use settings::{Access, Settings};

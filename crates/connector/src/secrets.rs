@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 mod redact;
 
+pub use redact::Redactor;
+
 /// The prefix of the environment variables that hold connection secrets.
 pub const SECRET_PREFIX: &str = "ORDERS_SECRET_";
 

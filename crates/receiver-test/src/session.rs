@@ -403,7 +403,8 @@ fn not_accepted(step: &str, failure: Failure) -> Interrupt {
 fn describe(response: &Result<Response, Failure>) -> String {
     match response {
         Ok(response) => {
-            let words: Vec<&str> = response.body.split_whitespace().collect();
+            let body = response.redactor.redact(&response.body);
+            let words: Vec<&str> = body.split_whitespace().collect();
             format!("{} {}", response.status, storable(&words.join(" ")))
         }
         Err(failure) => format!("no response: {failure}"),

@@ -77,6 +77,19 @@ on_either_database! {
         assert!(!page_at(&world, &order_page).await.contains("Zuzana"));
     }
 
+    async fn a_token_in_the_url_of_the_erp_is_not_stored_with_an_error(world: World) {
+        let (erp, shop) = (FakeErp::start(), world.shop());
+        let url = format!("{}?code=token-4f9c2e71d0", erp.url());
+        support::relay::connect_to(&world, TENANT, &url, "hold");
+        erp.script(&[Step::Reject("Cannot POST /orders?code=token-4f9c2e71d0")]);
+        create(&shop, "1").await;
+        ManualRelay::new(&world, &[]).drain(&world).await;
+
+        assert_shows(&page_at(&world, &page_of_export(&world)).await, &["?code=[redacted]"]);
+        let rows = world.database().everything().into_values().flatten();
+        assert_eq!(rows.filter(|row| row.contains("4f9c2e71d0")).count(), 1, "only the connection has its URL");
+    }
+
     async fn a_secret_that_the_erp_echoes_is_neither_shown_nor_stored_nor_logged(world: World) {
         const GATEWAY: (&str, &str) = ("ORDERS_SECRET_GATEWAY", "Bearer k3y+of/the=gateway");
         let echoes = [

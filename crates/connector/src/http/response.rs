@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use hyper::header::{CONTENT_TYPE, DATE, HeaderMap, LOCATION, RETRY_AFTER};
-use model::json;
+use hyper::header::{CONTENT_TYPE, DATE, HeaderMap, RETRY_AFTER};
 use model::time::Timestamp;
 
-use crate::Secrets;
+use crate::Redactor;
 
 /// A 503 that takes this long may be a proxy's timeout, while the upstream keeps working.
 const PROXY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,44 +38,20 @@ pub struct Response {
     pub status: u16,
     /// The response headers.
     pub headers: HeaderMap,
-    /// The body, truncated to the request's size limit. Invalid UTF-8 is replaced.
+    /// The body, truncated to the request's size limit. Invalid UTF-8 is replaced. It may repeat a
+    /// secret, so none of it goes into an error or a log without [`Response::quote`].
     pub body: String,
     /// The time from sending the request to the end of the response, without connecting.
     pub elapsed: Duration,
+    /// Knows the secrets that the remote system may repeat.
+    pub redactor: Redactor,
 }
 
 impl Response {
-    /// Removes the secrets from an error response, because connectors quote its body and the target
-    /// of a redirect. Any other response is data, which must arrive unchanged.
-    pub(super) fn redact_error(&mut self, secrets: &Secrets) {
-        if (200..300).contains(&self.status) && !self.is_json_rpc_error() {
-            return;
-        }
-
-        self.body = secrets.redact(&self.body);
-
-        if let Some(location) = self.headers.get_mut(LOCATION)
-            && let Ok(target) = location.to_str()
-            && let Ok(redacted) = secrets.redact(target).parse()
-        {
-            *location = redacted;
-        }
-    }
-
-    /// Whether the body reports an error as JSON-RPC does, which it does with the status 200.
-    ///
-    /// Only an `error` at the top counts. One further down is data, such as the note of a payment
-    /// plugin in a shop's order, and the rest of that order must not be changed.
-    fn is_json_rpc_error(&self) -> bool {
-        // Most bodies are ruled out without being parsed twice.
-        if !self.body.contains(r#""error""#) {
-            return false;
-        }
-
-        let Ok(body) = json::parse_response(&self.body) else {
-            return false;
-        };
-        body.get("error").is_some_and(|error| !error.is_null())
+    /// Words from this response, fit for an error message: see [`Redactor::quote`].
+    #[must_use]
+    pub fn quote(&self, words: &str) -> String {
+        self.redactor.quote(words)
     }
 
     /// The `Date` header: the time on the server's clock (RFC 9110, section 6.6.1).
@@ -172,55 +147,6 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_removed_from_errors_and_not_from_data() {
-        let secrets = Secrets::from_iter([("ORDERS_SECRET_A".to_owned(), "nordwind".to_owned())]);
-
-        for (status, body, expected) in [
-            (401, "no key nordwind", "no key [redacted]"),
-            (
-                200,
-                r#"{"error": "nordwind"}"#,
-                r#"{"error": "[redacted]"}"#,
-            ),
-            (
-                200,
-                r#"{"result": "nordwind"}"#,
-                r#"{"result": "nordwind"}"#,
-            ),
-        ] {
-            let mut response = Response {
-                status,
-                body: body.to_owned(),
-                ..Response::default()
-            };
-            response.redact_error(&secrets);
-            assert_eq!(response.body, expected);
-        }
-
-        for data in [
-            r#"{"company": "nordwind", "meta_data": [{"error": "card declined"}]}"#,
-            r#"{"result": "nordwind", "error": null}"#,
-        ] {
-            let mut response = Response {
-                status: 200,
-                body: data.to_owned(),
-                ..Response::default()
-            };
-            response.redact_error(&secrets);
-            assert_eq!(response.body, data);
-        }
-
-        let target = HeaderValue::from_static("/login?key=nordwind");
-        let mut redirect = Response {
-            status: 302,
-            headers: HeaderMap::from_iter([(LOCATION, target)]),
-            ..Response::default()
-        };
-        redirect.redact_error(&secrets);
-        assert_eq!(redirect.headers[LOCATION], "/login?key=[redacted]");
-    }
-
-    #[test]
     fn retry_after_accepts_seconds_and_dates_and_ignores_garbage() {
         assert_eq!(read("0"), Some(0));
         assert_eq!(read(" 120 "), Some(120));
@@ -292,6 +218,7 @@ mod tests {
                 headers,
                 body,
                 elapsed: Duration::from_secs(seconds),
+                ..Response::default()
             };
             assert_eq!(
                 response.may_have_reached_upstream(),
@@ -307,7 +234,7 @@ mod tests {
             status: 503,
             headers,
             body: envoy("connection failure"),
-            elapsed: Duration::ZERO,
+            ..Response::default()
         };
         assert!(chained_proxies.may_have_reached_upstream());
     }

@@ -1,47 +1,225 @@
-//! Removes secrets from the errors of remote systems.
+//! Removes secrets from what is quoted of a remote system.
 //!
-//! An ERP may answer `invalid key 4f9c…`, or quote the whole request. That text would be stored with
-//! the attempt, logged, and shown at the desk. So the HTTP client and the mail client pass each
-//! error through [`Secrets::redact`] before any connector reads it.
+//! An ERP may answer `invalid key 4f9c…`, or repeat the whole request. That text would be stored with
+//! the attempt, logged, and shown at the desk. So a connector first parses the response as it has
+//! arrived, and then passes the words that it quotes through [`Redactor::quote`].
 
+use std::fmt;
+use std::ops::Range;
+use std::sync::{Arc, OnceLock};
+
+use aho_corasick::{AhoCorasick, AhoCorasickKind};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use url::Url;
 
 use super::Secrets;
+use crate::outcome::shortened;
 
 /// Stands in place of a secret.
 const PLACEHOLDER: &str = "[redacted]";
 
 /// A shorter value is left alone, because it also occurs by chance. Replacing the password `odoo`
-/// would destroy `odoo.exceptions.UserError`, by which a connector classifies the error.
+/// would garble `odoo.exceptions.UserError`.
 const MIN_LENGTH: usize = 8;
 
-impl Secrets {
+/// Finds secrets in a text, in a time that is linear in the text's length, however many secrets
+/// there are. The default knows no secret. Cheap to clone.
+#[derive(Clone, Default)]
+pub struct Redactor(Vec<Arc<SecretList>>);
+
+impl Redactor {
+    /// A redactor for the values of these variables.
+    #[must_use]
+    pub fn new(secrets: &Secrets) -> Redactor {
+        let parts = secrets.0.values().flat_map(|value| secret_parts(value));
+        Redactor(vec![SecretList::new(parts)])
+    }
+
+    /// The same redactor, which also knows the tokens in a connection's URL.
+    #[must_use]
+    pub fn with_url(&self, url: &Url) -> Redactor {
+        let mut lists = self.0.clone();
+        lists.push(SecretList::new(tokens_in(url)));
+        Redactor(lists)
+    }
+
+    /// A remote system's words, fit for an error message: without secrets, and [`shortened`]. The
+    /// secrets go first, because half of a secret would no longer be found.
+    #[must_use]
+    pub fn quote(&self, text: &str) -> String {
+        shortened(&self.redact(text))
+    }
+
     /// Replaces each secret in `text` with `[redacted]`, also where it is URL-encoded, escaped for
     /// JSON, or inside the Base64 of a login. Values below eight bytes are not replaced.
     #[must_use]
     pub fn redact(&self, text: &str) -> String {
-        let mut forms: Vec<String> = Vec::new();
-        for part in self.0.values().flat_map(|value| secret_parts(value)) {
-            forms.extend(base64_forms(&part));
-            forms.push(part);
+        if text.len() < MIN_LENGTH {
+            return text.to_owned();
         }
-        // The longest form goes first, so that a whole value is not cut up by one of its parts.
-        forms.sort_by_key(|form| std::cmp::Reverse(form.len()));
 
-        let mut redacted = String::with_capacity(text.len());
-        let mut rest = text;
-        while let Some(first) = rest.chars().next() {
-            if let Some(after) = forms.iter().find_map(|form| strip_secret(rest, form)) {
-                redacted.push_str(PLACEHOLDER);
-                rest = after;
-            } else {
-                redacted.push(first);
-                rest = &rest[first.len_utf8()..];
-            }
+        // Encoders disagree about which characters they escape, so the text is unescaped instead of
+        // the secrets being escaped. It is searched as it is too, for a secret with a `%` in it.
+        let unescaped = Unescaped::of(text);
+        let mut places = Vec::new();
+        for list in &self.0 {
+            places.extend(list.find_in(text.as_bytes()));
+
+            let found = list.find_in(&unescaped.bytes);
+            places.extend(found.iter().map(|place| unescaped.origin_of(place)));
         }
-        redacted
+        places.sort_unstable_by_key(|place| place.start);
+
+        // Places that overlap, such as a whole value and one of its parts, share one placeholder.
+        let mut redacted = String::with_capacity(text.len());
+        let mut done = 0;
+        for place in places {
+            if place.start >= done {
+                redacted.push_str(&text[done..place.start]);
+                redacted.push_str(PLACEHOLDER);
+            }
+            done = done.max(place.end);
+        }
+
+        redacted + &text[done..]
     }
+}
+
+impl fmt::Debug for Redactor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Redactor").finish_non_exhaustive()
+    }
+}
+
+/// Some secrets, and the automaton that finds all of them in one pass.
+struct SecretList {
+    secrets: Vec<String>,
+    /// Built for the first error, because most connections never quote one.
+    automaton: OnceLock<AhoCorasick>,
+}
+
+impl SecretList {
+    fn new(secrets: impl IntoIterator<Item = String>) -> Arc<SecretList> {
+        let long_enough = secrets
+            .into_iter()
+            .filter(|secret| secret.len() >= MIN_LENGTH);
+
+        Arc::new(SecretList {
+            secrets: long_enough.collect(),
+            automaton: OnceLock::new(),
+        })
+    }
+
+    /// The byte ranges of `text` that hold a secret. They may overlap.
+    fn find_in(&self, text: &[u8]) -> Vec<Range<usize>> {
+        let automaton = self.automaton.get_or_init(|| {
+            let forms = self.secrets.iter().flat_map(|secret| forms_of(secret));
+
+            // The other kinds search faster, but take longer to build than an error takes to search.
+            AhoCorasick::builder()
+                .kind(Some(AhoCorasickKind::NoncontiguousNFA))
+                .build(forms)
+                .expect("an environment is far too small to overflow the automaton")
+        });
+
+        let matches = automaton.find_overlapping_iter(text);
+        matches.map(|found| found.range()).collect()
+    }
+}
+
+/// A text whose URL escapes (`%2F`) and JSON escapes (`\/`, `\u002f`) are replaced by what they
+/// stand for.
+struct Unescaped {
+    bytes: Vec<u8>,
+    /// Where each of the bytes begins in the original text, followed by that text's length.
+    origins: Vec<usize>,
+}
+
+impl Unescaped {
+    fn of(text: &str) -> Unescaped {
+        let text = text.as_bytes();
+        let mut bytes = Vec::with_capacity(text.len());
+        let mut origins = Vec::with_capacity(text.len() + 1);
+
+        let mut position = 0;
+        while position < text.len() {
+            let length = unescape_first(&text[position..], &mut bytes);
+            origins.resize(bytes.len(), position);
+            position += length;
+        }
+        origins.push(text.len());
+
+        Unescaped { bytes, origins }
+    }
+
+    /// The range of the original text that a range of the bytes has come from.
+    fn origin_of(&self, place: &Range<usize>) -> Range<usize> {
+        self.origins[place.start]..self.origins[place.end]
+    }
+}
+
+/// Appends what the first byte or escape of `text` stands for, and returns its length in `text`.
+fn unescape_first(text: &[u8], bytes: &mut Vec<u8>) -> usize {
+    if let [b'%', high, low, ..] = *text
+        && let Some([byte]) = from_hex::<1>(&[high, low])
+    {
+        bytes.push(byte);
+        return 3;
+    }
+
+    if let Some(digits) = text.strip_prefix(br"\u").and_then(|rest| rest.get(..4))
+        && let Some(code) = from_hex(digits).map(u16::from_be_bytes)
+        && let Some(character) = char::from_u32(code.into())
+    {
+        bytes.extend(character.to_string().bytes());
+        return 6;
+    }
+
+    if let [b'\\', escaped @ (b'"' | b'/' | b'\\'), ..] = *text {
+        bytes.push(escaped);
+        return 2;
+    }
+
+    bytes.push(text[0]);
+    1
+}
+
+fn from_hex<const LENGTH: usize>(digits: &[u8]) -> Option<[u8; LENGTH]> {
+    let mut bytes = [0; LENGTH];
+    hex::decode_to_slice(digits, &mut bytes).ok()?;
+    Some(bytes)
+}
+
+/// The parts of a URL that may be a token: its password, each value of its query, and what is not
+/// an ordinary word in its path. Of `https://hooks.example/orders/7f3k9q2m?code=4f9c2e71`, those are
+/// `7f3k9q2m` and `4f9c2e71`.
+fn tokens_in(url: &Url) -> Vec<String> {
+    let mut tokens: Vec<&str> = url.password().into_iter().collect();
+
+    // A query can be nothing but a token, without a name.
+    let parameters = url.query().unwrap_or_default().split('&');
+    tokens.extend(parameters.map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value)));
+
+    if !is_words(url.path()) {
+        tokens.extend(url.path().split('/').filter(|segment| !is_words(segment)));
+
+        // Some platforms spread a token over several segments, each too short to count.
+        tokens.push(url.path());
+    }
+
+    // A framework may quote the URL as it has arrived, or decoded.
+    let both_spellings = |token: &str| {
+        let decoded = String::from_utf8_lossy(&Unescaped::of(token).bytes).into_owned();
+        [token.to_owned(), decoded]
+    };
+    tokens.into_iter().flat_map(both_spellings).collect()
+}
+
+/// Whether a path, or one of its segments, has only lower-case words, like `/shop/sales-orders`.
+fn is_words(path: &str) -> bool {
+    path.chars()
+        .all(|character| character.is_ascii_lowercase() || "/-_.".contains(character))
 }
 
 /// A variable's value, and each part of it that a remote system may quote alone: the token of
@@ -57,7 +235,6 @@ fn secret_parts(value: &str) -> Vec<String> {
         parts.extend([user, password]);
     }
 
-    parts.retain(|part| part.len() >= MIN_LENGTH);
     parts.sort_unstable();
     parts.dedup();
     parts.into_iter().map(str::to_owned).collect()
@@ -69,12 +246,17 @@ fn basic_login(value: &str) -> Option<String> {
     String::from_utf8(decoded).ok()
 }
 
-/// The Base64 of a secret, alone and inside a longer text such as `user:secret`.
+/// A secret as it is, with the `+` that a query has for a space, and in Base64: alone, and inside a
+/// longer text such as `user:secret`.
 ///
 /// Base64 encodes groups of three bytes, so the secret has one form for each position in a group.
 /// The characters at the edges also depend on the neighbouring bytes, and are left out.
-fn base64_forms(secret: &str) -> Vec<String> {
-    let mut forms = vec![STANDARD.encode(secret)];
+fn forms_of(secret: &str) -> Vec<String> {
+    let mut forms = vec![
+        secret.to_owned(),
+        secret.replace(' ', "+"),
+        STANDARD.encode(secret),
+    ];
 
     for bytes_before in 0..3_usize {
         let shifted = format!("{}{secret}", " ".repeat(bytes_before));
@@ -86,49 +268,14 @@ fn base64_forms(secret: &str) -> Vec<String> {
     forms
 }
 
-/// The rest of `text`, if it begins with the secret. Encoders disagree about which characters they
-/// escape, so each character may be escaped or not.
-fn strip_secret<'a>(text: &'a str, secret: &str) -> Option<&'a str> {
-    if let Some(rest) = text.strip_prefix(secret) {
-        return Some(rest);
-    }
-
-    let mut rest = text;
-    for character in secret.chars() {
-        rest = strip_escaped(rest, character).or_else(|| rest.strip_prefix(character))?;
-    }
-    Some(rest)
-}
-
-/// The rest of `text`, if it begins with the character as a URL or a JSON string escapes it.
-fn strip_escaped(text: &str, character: char) -> Option<&str> {
-    if character.is_ascii_alphanumeric() {
-        return None;
-    }
-
-    match text.chars().next()? {
-        '+' if character == ' ' => text.strip_prefix('+'),
-        '%' => {
-            let mut rest = text;
-            for byte in character.to_string().bytes() {
-                rest = strip_ignoring_case(rest, &format!("%{byte:02x}"))?;
-            }
-            Some(rest)
-        }
-        '\\' => strip_ignoring_case(text, &format!("\\u{:04x}", u32::from(character)))
-            .or_else(|| text[1..].strip_prefix(character)),
-        _ => None,
-    }
-}
-
-fn strip_ignoring_case<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
-    let (start, rest) = text.split_at_checked(prefix.len())?;
-    start.eq_ignore_ascii_case(prefix).then_some(rest)
-}
-
 #[cfg(test)]
 mod tests {
-    use super::Secrets;
+    use super::{Redactor, Secrets};
+
+    fn redactor_of(secret: &str) -> Redactor {
+        let variable = ("ORDERS_SECRET_A".to_owned(), secret.to_owned());
+        Redactor::new(&Secrets::from_iter([variable]))
+    }
 
     #[test]
     fn a_secret_is_redacted_in_each_form() {
@@ -181,8 +328,64 @@ mod tests {
             ),
             ("", "ľ 😀 %", "ľ 😀 %"),
         ] {
-            let secrets = Secrets::from_iter([("ORDERS_SECRET_A".to_owned(), secret.to_owned())]);
-            assert_eq!(secrets.redact(text), expected, "{secret}");
+            assert_eq!(redactor_of(secret).redact(text), expected, "{secret}");
         }
+    }
+
+    #[test]
+    fn a_token_in_a_url_is_a_secret_and_its_words_are_not() {
+        for (url, text, expected) in [
+            (
+                "https://erp.example/orders?code=token-4f9c2e71d0&v=2",
+                "Cannot POST /orders?code=token-4f9c2e71d0&v=2",
+                "Cannot POST /orders?code=[redacted]&v=2",
+            ),
+            (
+                "https://erp.example/?sig=a%2Fb%2Bc1234%3D",
+                "not a/b+c1234=, nor a%252Fb%252Bc1234%253D",
+                "not [redacted], nor [redacted]",
+            ),
+            (
+                "https://erp.example/?4f9c2e71d0",
+                "unknown: 4f9c2e71d0",
+                "unknown: [redacted]",
+            ),
+            (
+                "https://erp.example/integrations/7f3k9q2m",
+                "integrations has no hook 7f3k9q2m",
+                "integrations has no hook [redacted]",
+            ),
+            (
+                "https://erp.example/catch/1234567/ab1cdef",
+                "Cannot POST /catch/1234567/ab1cdef",
+                "Cannot POST [redacted]",
+            ),
+            (
+                "https://shop:hunter2hunter2@erp.example/sales-orders",
+                "hunter2hunter2 may not write /sales-orders",
+                "[redacted] may not write /sales-orders",
+            ),
+        ] {
+            let redactor = Redactor::default().with_url(&url.parse().expect("a URL"));
+            assert_eq!(redactor.redact(text), expected, "{url}");
+        }
+    }
+
+    #[test]
+    fn a_quote_does_not_end_in_half_a_secret() {
+        let filler = "x".repeat(240);
+
+        let quote = redactor_of("hunter2hunter2").quote(&format!("{filler}hunter2hunter2 is bad"));
+        assert_eq!(quote, format!("{filler}[redacted]"));
+    }
+
+    /// A search that begins anew at each byte would compare 10,000,000,000 bytes here.
+    #[test]
+    fn a_text_that_almost_has_a_secret_everywhere_is_read_once() {
+        let secret = format!("{}b", "a".repeat(20_000));
+        let filler = "a".repeat(500_000);
+
+        let redacted = redactor_of(&secret).redact(&format!("{filler}{secret}."));
+        assert_eq!(redacted.strip_prefix(&filler), Some("[redacted]."));
     }
 }

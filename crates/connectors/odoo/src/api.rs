@@ -388,7 +388,7 @@ impl Api {
         // A failed import also has status 200.
         match reply.get("ids") {
             Some(Json::Array(_)) => Ok(Reply::Done(reply)),
-            Some(Json::Bool(false)) => rejection(messages(&reply)),
+            Some(Json::Bool(false)) => rejection(self.client.redactor().quote(&messages(&reply))),
             _ => Err(Failure::Unknown(AMBIGUOUS_RESPONSE.to_owned())),
         }
     }
@@ -402,7 +402,9 @@ impl Api {
     ) -> Result<Reply, Failure> {
         let name = reply.text("name").unwrap_or_default();
         let message = reply.text("message").unwrap_or_default();
-        // A proxy may quote the request.
+        // A proxy may quote the request. A password that serves as the key can be too short for the
+        // redactor.
+        let message = self.client.redactor().redact(message);
         let message = shortened(&message.replace(&self.key, "[API key]"));
         let wrong = |text: String| Err(Failure::Misconfigured(text));
         match (status, name) {
@@ -488,6 +490,6 @@ fn messages(reply: &Json) -> String {
     if texts.is_empty() {
         "the ERP gave no reason".to_owned()
     } else {
-        shortened(&texts.join("; "))
+        texts.join("; ")
     }
 }

@@ -126,7 +126,8 @@ impl Driver for OdooDriver {
             .or_default()
             .clone();
 
-        let api = Api::new(&access.client, url, &options, key_name, key, shared)?;
+        let client = access.client.redacting_url(&url);
+        let api = Api::new(&client, url, &options, key_name, key, shared)?;
         Ok(Box::new(Odoo {
             api,
             options,

@@ -12,7 +12,7 @@ use connector::address;
 use connector::deadline::await_response;
 use connector::outcome::{Failure, shortened};
 use connector::socket::{self, Socket};
-use connector::{Secrets, Settings};
+use connector::{Redactor, Secrets, Settings};
 use lettre::message::Mailbox;
 use lettre::transport::smtp::authentication::{Credentials, Mechanism};
 use lettre::transport::smtp::client::{AsyncSmtpConnection, TlsParameters};
@@ -338,7 +338,7 @@ impl Smtp {
             return self.transport_failure(error, stage);
         };
         let text = error.source().map(ToString::to_string).unwrap_or_default();
-        let text = self.secrets.redact(&text);
+        let text = Redactor::new(&self.secrets).redact(&text);
         let text = recipient.map_or_else(
             || text.clone(),
             |recipient| redact::without(&text, recipient),

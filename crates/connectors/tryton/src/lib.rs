@@ -102,7 +102,7 @@ impl Driver for TrytonDriver {
         let mut options = Options::read(settings.options)?;
         options.sales.apply(settings.mappings)?;
         Ok(Box::new(Tryton {
-            rest: Rest::new(&access.client, url, key_name, key)?,
+            rest: Rest::new(&access.client.redacting_url(&url), url, key_name, key)?,
             options,
             cache: self.caches.of(&place),
         }))

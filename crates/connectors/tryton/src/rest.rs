@@ -7,7 +7,6 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE;
 use connector::Failure;
 use connector::http::{Client, Request, Response, bearer_key, nothing_changed, retry_after};
-use connector::outcome::shortened;
 use model::json::{self, Json};
 use model::time::Timestamp;
 use url::Url;
@@ -321,7 +320,7 @@ impl Rest {
                 retry_after: None,
             }),
             400..=499 => match message {
-                Some(text) => Ok(Reply::Rejected(shortened(text))),
+                Some(text) => Ok(Reply::Rejected(response.quote(text))),
                 None => Err(Failure::Unknown(status_of(response))),
             },
             _ => Err(Failure::Unknown(status_of(response))),

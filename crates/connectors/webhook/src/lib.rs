@@ -148,7 +148,7 @@ impl Webhook {
         }
         let options = Options::read(settings.options)?;
         Ok(Webhook {
-            client: access.client.with_peer(peer),
+            client: access.client.with_peer(peer).redacting_url(&url),
             url,
             keys,
             extra_headers: options.extra_headers(&access.secrets)?,

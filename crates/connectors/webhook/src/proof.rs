@@ -6,7 +6,6 @@
 
 use connector::Failure;
 use connector::http::{Peer, Response, retry_after};
-use connector::outcome::shortened;
 use model::json::{self, Json};
 use model::time::Timestamp;
 
@@ -105,7 +104,10 @@ pub(crate) fn describe(peer: Peer, response: &Response) -> String {
     };
 
     match words(response) {
-        Some(words) => format!("{peer} returned {status}{remark}: {}", shortened(&words)),
+        Some(words) => format!(
+            "{peer} returned {status}{remark}: {}",
+            response.quote(&words)
+        ),
         None => format!("{peer} returned {status}{remark}"),
     }
 }

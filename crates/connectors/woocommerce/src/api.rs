@@ -4,6 +4,7 @@ use std::hash::{BuildHasher, RandomState};
 
 use chrono::{NaiveDate, TimeDelta, TimeZone, Timelike};
 use chrono_tz::{TZ_VARIANTS, Tz};
+use connector::http::Response;
 use connector::shop::WebhookStatus;
 use model::json::{self, Json};
 use model::time::Timestamp;
@@ -277,8 +278,9 @@ pub fn error_message(body: &str) -> String {
 
 /// The shop's own error message in parentheses, after a blank, or nothing.
 #[must_use]
-pub fn quoted_error(body: &str) -> String {
-    let message: String = error_message(body)
+pub fn quoted_error(response: &Response) -> String {
+    let message: String = response
+        .quote(&error_message(&response.body))
         .chars()
         .filter(|c| !c.is_control())
         .take(200)

@@ -95,7 +95,7 @@ impl ApiKey {
             kind: rejection.kind(),
             message: format!(
                 "the shop responds with the status 401{}; {}",
-                api::quoted_error(&response.body),
+                api::quoted_error(response),
                 rejection.explanation()
             ),
         }

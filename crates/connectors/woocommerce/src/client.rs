@@ -4,7 +4,6 @@ use async_trait::async_trait;
 use chrono::NaiveDate;
 use connector::Failure;
 use connector::http::{Client, Peer, Response, retry_after};
-use connector::outcome::shortened;
 use connector::price_sync::{PriceBasis, PriceSettings, Repriced};
 use connector::shop::{
     ApiAccess, ChangedOrders, OrderStage, ShopApi, ShopError, ShopErrorKind, ShopRefund,
@@ -124,18 +123,18 @@ impl RestClient {
     ) -> Result<T, ShopError> {
         let (response, checked) = self.get_response(path).await?;
         checked?;
-        parse(&response.body).ok_or_else(|| unexpected_body(&response.body))
+        parse(&response.body).ok_or_else(|| unexpected_body(&response))
     }
 
-    /// Sends a POST once, and returns the body of its response.
-    async fn post(&self, path: &str, json: String) -> Result<String, ShopError> {
+    /// Sends a POST once, and returns its successful response.
+    async fn post(&self, path: &str, json: String) -> Result<Response, ShopError> {
         let response = self.send(path, Some(json)).await?;
         let checked = self.check(&response).await;
         checked.map_err(|error| match error.kind {
             // The usual advice promises a retry.
             ShopErrorKind::Overloaded => {
                 let status = response.status;
-                let quote = api::quoted_error(&response.body);
+                let quote = api::quoted_error(&response);
                 ShopError {
                     message: format!("the shop responds with the status {status}{quote}"),
                     ..error
@@ -143,7 +142,7 @@ impl RestClient {
             }
             _ => error,
         })?;
-        Ok(response.body)
+        Ok(response)
     }
 
     /// Returns `None` if WooCommerce itself says that the order does not exist. A proxy's 404 is
@@ -164,7 +163,7 @@ impl RestClient {
         })?;
         api::order(&response.body)
             .map(Some)
-            .ok_or_else(|| unexpected_body(&response.body))
+            .ok_or_else(|| unexpected_body(&response))
     }
 }
 
@@ -358,13 +357,13 @@ impl ShopApi for RestClient {
         deltas: &[(i64, i64)],
     ) -> ShopResult<Vec<Adjusted>> {
         let path = format!("{}/batch", stock::collection(parent));
-        let body = self.post(&path, stock::batch(deltas)).await?;
+        let response = self.post(&path, stock::batch(deltas)).await?;
 
         let ids = deltas.iter().map(|(id, _)| *id);
-        let results = stock::batch_results(&body, ids, |product| {
+        let results = stock::batch_results(&response, ids, |product| {
             stock::quantity(product).ok_or_else(|| "it keeps no stock of the product".to_owned())
         });
-        results.ok_or_else(|| unexpected_body(&body))
+        results.ok_or_else(|| unexpected_body(&response))
     }
 
     async fn price_settings(&self) -> ShopResult<PriceSettings> {
@@ -386,11 +385,12 @@ impl ShopApi for RestClient {
         prices: &[(i64, Decimal)],
     ) -> ShopResult<Vec<Repriced>> {
         let path = format!("{}/batch", stock::collection(parent));
-        let body = self.post(&path, price::batch(prices)).await?;
+        let response = self.post(&path, price::batch(prices)).await?;
 
         let ids = prices.iter().map(|(id, _)| *id);
-        let results = stock::batch_results(&body, ids, |product| Ok(price::of_product(product)));
-        results.ok_or_else(|| unexpected_body(&body))
+        let results =
+            stock::batch_results(&response, ids, |product| Ok(price::of_product(product)));
+        results.ok_or_else(|| unexpected_body(&response))
     }
 }
 
@@ -420,13 +420,13 @@ fn check_status(response: &Response) -> Result<(), ShopError> {
         format!(
             "the shop responds with the status {}{}; {advice}",
             response.status,
-            api::quoted_error(&response.body)
+            api::quoted_error(response)
         )
     };
     let (kind, message) = match response.status {
         200 | 201 => return Ok(()),
         300..=399 => {
-            let target = shortened(header("location").split('?').next().unwrap_or_default());
+            let target = response.quote(header("location").split('?').next().unwrap_or_default());
             (
                 Unreachable,
                 format!("the shop redirects to {target}: give 'shop set' its current --url"),
@@ -458,8 +458,8 @@ fn check_status(response: &Response) -> Result<(), ShopError> {
     Err(ShopError { kind, message })
 }
 
-fn unexpected_body(body: &str) -> ShopError {
-    let quote = api::quoted_error(body);
+fn unexpected_body(response: &Response) -> ShopError {
+    let quote = api::quoted_error(response);
 
     // Without a title or a message, the body was probably truncated, by our limit or by PHP's.
     if quote.is_empty() {

@@ -6,7 +6,6 @@ use std::time::Duration;
 use async_trait::async_trait;
 use connector::erp::Verification;
 use connector::http::{Client, Peer, nothing_changed, retry_after};
-use connector::outcome::shortened;
 use connector::shop::{Fulfilment, KEY_IN_URL, ShopGateway, ShopMessage, ShopOutgoing, Subject};
 use connector::{Access, Failure, Receipt, Settings};
 use model::json::Json;
@@ -261,7 +260,7 @@ impl Notifier {
             format!(
                 "the shop returned {} '{}'",
                 response.status,
-                shortened(&api::error_message(&response.body))
+                response.quote(&api::error_message(&response.body))
             )
         };
         match (response.status, api::read(&response.body)) {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use connector::http::Response;
 use connector::outcome::shortened;
 use connector::stock::{Ordered, Product, ProductId, ShopStock};
 use model::json::Json;
@@ -187,11 +188,11 @@ pub(super) fn batch(deltas: &[(i64, i64)]) -> String {
 /// Parses the response to a batch: for each of the `ids`, what `read` finds in the updated product,
 /// or the shop's reason for a rejection. `None` unless the response has a result for each.
 pub(super) fn batch_results<T>(
-    body: &str,
+    response: &Response,
     ids: impl Iterator<Item = i64>,
     read: impl Fn(&Json) -> Result<T, String>,
 ) -> Option<Vec<Result<T, String>>> {
-    let body = api::read(body)?;
+    let body = api::read(&response.body)?;
     let entries = list(&body, "update");
 
     let mut results = Vec::new();
@@ -201,9 +202,9 @@ pub(super) fn batch_results<T>(
             .find(|entry| id(entry) == Some(wanted.to_string()))?;
 
         results.push(match entry.get("error") {
-            Some(error) => Err(shortened(
-                error.text("message").unwrap_or("it gave no reason"),
-            )),
+            Some(error) => {
+                Err(response.quote(error.text("message").unwrap_or("it gave no reason")))
+            }
             None => read(entry),
         });
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use connector::Failure;
 use connector::http::{Client, Peer, Request};
-use connector::outcome::{FailureKind, shortened};
+use connector::outcome::FailureKind;
 use order_service::background;
 use order_service::config::{Config, Secrets};
 use order_service::connections::connection::{self, Connection, Destination};
@@ -174,7 +174,9 @@ impl Notifier {
             .replace('&', "&amp;")
             .replace('<', "&lt;")
             .replace('>', "&gt;");
-        let request = Request::new("POST", client.check(url.trim())?)
+        let url = client.check(url.trim())?;
+        let client = client.redacting_url(&url);
+        let request = Request::new("POST", url)
             .header("content-type", "application/json")
             .body(serde_json::json!({ "text": text }).to_string());
         let response = client
@@ -196,7 +198,7 @@ impl Notifier {
         let reason = if response.body.contains('/') {
             String::new()
         } else {
-            shortened(&response.body)
+            response.quote(&response.body)
         };
         Err(Failure::Rejected(
             format!("the webhook returned {} {reason}", response.status)

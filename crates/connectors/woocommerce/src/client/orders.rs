@@ -119,7 +119,7 @@ impl RestClient {
         let error = match checked {
             Ok(()) => match parse(&response.body) {
                 Some(listed) => return Ok(Attempt::Listed(listed)),
-                None => unexpected_body(&response.body),
+                None => unexpected_body(&response),
             },
             Err(error) => error,
         };

@@ -126,14 +126,14 @@ impl Provider {
 
         let response = client
             .exchange_code(AuthorizationCode::new(code.to_owned()))
-            .map_err(|error| unavailable(&error))?
+            .map_err(|error| self.unavailable(&error))?
             .set_pkce_verifier(PkceCodeVerifier::new(challenge.pkce_verifier.clone()))
             .request_async(&self.transport)
             .await;
         let tokens = match response {
             Ok(tokens) => tokens,
-            Err(error @ RequestTokenError::ServerResponse(_)) => return Err(rejected(&error)),
-            Err(error) => return Err(unavailable(&error)),
+            Err(error @ RequestTokenError::ServerResponse(_)) => return Err(self.rejected(&error)),
+            Err(error) => return Err(self.unavailable(&error)),
         };
 
         let Some(id_token) = tokens.id_token() else {
@@ -146,7 +146,7 @@ impl Provider {
             .set_other_audience_verifier_fn(|_| true);
         let claims = id_token
             .claims(&verifier, &Nonce::new(challenge.nonce.clone()))
-            .map_err(|error| rejected(&error))?;
+            .map_err(|error| self.rejected(&error))?;
         self.require_issued_to_us(claims)?;
 
         // The standard lets a provider keep the address out of the ID token. If the token is silent
@@ -190,10 +190,11 @@ impl Provider {
 
     /// Fetches the provider's endpoints and keys, and checks that it calls itself by our issuer.
     async fn discover(&self, callback: Url) -> Result<Client, ProviderError> {
-        let issuer = IssuerUrl::new(self.issuer.clone()).map_err(|error| unavailable(&error))?;
+        let issuer =
+            IssuerUrl::new(self.issuer.clone()).map_err(|error| self.unavailable(&error))?;
         let metadata = CoreProviderMetadata::discover_async(issuer, &self.transport)
             .await
-            .map_err(|error| unavailable(&error))?;
+            .map_err(|error| self.unavailable(&error))?;
 
         let client = CoreClient::from_provider_metadata(
             metadata,
@@ -212,11 +213,25 @@ impl Provider {
     ) -> Result<Option<String>, String> {
         let claims: CoreUserInfoClaims = client
             .user_info(access_token.clone(), Some(subject.clone()))
-            .map_err(|error| with_causes(&error))?
+            .map_err(|error| self.describe(&error))?
             .request_async(&self.transport)
             .await
-            .map_err(|error| with_causes(&error))?;
+            .map_err(|error| self.describe(&error))?;
         Ok(if_verified(claims.email(), claims.email_verified()))
+    }
+
+    fn unavailable(&self, error: &dyn Error) -> ProviderError {
+        ProviderError::Unavailable(self.describe(error))
+    }
+
+    fn rejected(&self, error: &dyn Error) -> ProviderError {
+        ProviderError::Rejected(self.describe(error))
+    }
+
+    /// An error for the log. It may quote the provider, who knows the client's secret.
+    fn describe(&self, error: &dyn Error) -> String {
+        let Transport(client) = &self.transport;
+        client.redactor().redact(&with_causes(error))
     }
 }
 
@@ -226,14 +241,6 @@ fn if_verified(email: Option<&EndUserEmail>, is_verified: Option<bool>) -> Optio
         return None;
     }
     Some(email?.as_str().to_owned())
-}
-
-fn unavailable(error: &dyn Error) -> ProviderError {
-    ProviderError::Unavailable(with_causes(error))
-}
-
-fn rejected(error: &dyn Error) -> ProviderError {
-    ProviderError::Rejected(with_causes(error))
 }
 
 /// The library's own messages are as short as "Request failed".
