@@ -1,6 +1,7 @@
 //! Issues that need an operator: one list, and the command that resolves one issue.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use actix_web::HttpResponse;
 use actix_web::web::Data;
@@ -21,6 +22,7 @@ use super::http::idempotent::{CommandResponse, Idempotent};
 use super::http::page::{self, Query, query_parameters};
 use super::http::reader::{Reader, json_response, to_json};
 use super::state::AppState;
+use crate::access::api_key::Principal;
 use crate::commands::resolve_issue::{ISSUE_ID, ResolveIssue};
 use crate::connections::connection::outcome::Outcome;
 use crate::db::schema::orders;
@@ -44,6 +46,9 @@ use crate::problem::Links;
 /// `unknownSince` is `null`. Otherwise check the receiver first.
 ///
 /// Resolve any other issue with `POST /v1/issues/{issueId}/resolve`.
+///
+/// The customer's name, and the old and new values of a changed order, need the scope `orders:read`
+/// as well.
 #[utoipa::path(
     get,
     path = "/v1/issues",
@@ -56,10 +61,11 @@ use crate::problem::Links;
 pub async fn list_issues(reader: Reader) -> Result<HttpResponse, ApiError> {
     reader.require("operations:read")?;
     let query = Query::parse(&reader.request, Paging::ALL).validate()?;
+
+    let caller = Arc::clone(&reader.caller);
     let page = reader.query(move |db, tenant_id| {
-        Ok(to_json(
-            &db.snapshot(|db| read_page(db, tenant_id, &query))?,
-        ))
+        let page = db.snapshot(|db| read_page(db, tenant_id, &caller, &query))?;
+        Ok(to_json(&page))
     });
     Ok(json_response(page.await?))
 }
@@ -155,7 +161,7 @@ struct View {
     /// The shop's customer-facing order number, or `null` if unknown.
     #[schema(required)]
     external_order_number: Option<String>,
-    /// The customer's name, if it was noted with the issue.
+    /// The customer's name, if it was noted with the issue and the key has the scope `orders:read`.
     #[schema(required)]
     customer: Option<String>,
     /// The order total, such as `38.93 EUR`, if it was noted with the issue.
@@ -206,7 +212,12 @@ struct Page {
     next_cursor: Option<String>,
 }
 
-fn read_page(db: &mut Db, tenant_id: &TenantId, query: &Query) -> Result<Page, DbError> {
+fn read_page(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    caller: &Principal,
+    query: &Query,
+) -> Result<Page, DbError> {
     let cursor = query.cursor();
     let after = cursor
         .as_ref()
@@ -217,6 +228,14 @@ fn read_page(db: &mut Db, tenant_id: &TenantId, query: &Query) -> Result<Page, D
     let fit = issues::fitting(db, tenant_id, &found)?.max(1);
     let limit = i64::try_from(fit).unwrap_or(i64::MAX).min(query.limit());
     let next_cursor = Cursor::cut(&mut found, limit, cursor_of);
+
+    if !caller.has_scope("orders:read") {
+        for issue in &mut found {
+            if let OpenIssue::Stored(stored) = issue {
+                stored.hide_customer();
+            }
+        }
+    }
 
     let order_ids: Vec<&OrderId> = found.iter().filter_map(OpenIssue::order_id).collect();
     let names = names(db, tenant_id, &order_ids)?;

@@ -38,6 +38,27 @@ pub struct StoredIssue {
 }
 
 impl StoredIssue {
+    /// The key of the issue's order, imported or not. `None` if the issue is about a whole shop.
+    #[must_use]
+    pub fn order_key(&self, tenant_id: &TenantId) -> Option<OrderKey> {
+        let external_order_id = self.external_order_id.as_deref()?;
+        Some(OrderKey::new(tenant_id, &self.channel, external_order_id))
+    }
+
+    /// Removes what the issue says about the customer, for a caller who may not read orders: the
+    /// name, and the old and new values of a change, which can be addresses.
+    pub fn hide_customer(&mut self) {
+        self.summary.customer = None;
+
+        // An issue that is stored as a whole text may describe a change too.
+        let params = &mut self.issue.params;
+        if !params.changes.is_empty() || params.text.is_some() {
+            params.changes.clear();
+            params.text = None;
+            params.value = Some("(the details need the scope orders:read)".to_owned());
+        }
+    }
+
     /// Whether an operator can resolve the issue by importing its order as it is.
     #[must_use]
     pub fn allows_import(&self) -> bool {

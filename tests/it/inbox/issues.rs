@@ -177,6 +177,23 @@ on_either_database! {
         assert_eq!((orders(&world), codes(&world)), (vec![json!(["64", "accepted", "0"])], Vec::new()));
     }
 
+    async fn only_a_key_that_reads_orders_sees_the_customer_of_an_issue(world: World) {
+        let shop = Woo::connect(&world);
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
+        connect(&world, TENANT, &erp, "hold");
+        send(&world, &shop, &order("05a", json!({}))).await;
+        relay.drain(&world).await;
+        let mut moved = order("05a", json!({"date_modified_gmt": "2026-12-18T10:00:00"}));
+        moved["shipping"]["address_1"] = json!("Secret Street 7");
+        send(&world, &shop, &moved).await;
+
+        for (client, scopes, sees_customer) in [("anna", DESK, true), ("monitor", &["operations:read"][..], false)] {
+            let page = world.caller(TENANT, client, scopes).get("/v1/issues").await.expect(200).text();
+            let seen = ["order_changed", "Ľubomíra", "Secret Street"].map(|text| page.contains(text));
+            assert_eq!(seen, [true, sees_customer, sees_customer], "{page}");
+        }
+    }
+
     async fn closing_one_of_two_issues_leaves_the_other_open(world: World) {
         let shop = Woo::connect(&world);
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
