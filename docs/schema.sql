@@ -40,6 +40,8 @@ CREATE TABLE audit_log (
     reason              TEXT,
     trace_id            TEXT NOT NULL,
     created_at          TIMESTAMP NOT NULL,
+    channel             TEXT COLLATE "C",
+    external_order_id   TEXT COLLATE "C",
     PRIMARY KEY (tenant_id, operation_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
 CREATE INDEX audit_log_by_target ON audit_log (tenant_id, target_operation_id)
@@ -441,6 +443,7 @@ CREATE TABLE shop_orders (
     forget_at         TIMESTAMP,
     snapshot          TEXT,
     holds_stock       BOOLEAN NOT NULL DEFAULT false,
+    erased_at         TIMESTAMP,
     PRIMARY KEY (tenant_id, channel, external_order_id),
     FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);

@@ -2,6 +2,7 @@
 
 use diesel::prelude::*;
 
+use crate::connections::shop::OrderKey;
 use crate::db::schema::audit_log;
 use crate::db::{self, Db, DbError};
 use crate::id::TenantId;
@@ -18,6 +19,9 @@ pub struct Entry<'a> {
     pub decision_id: &'a str,
     /// What the decision is about: the id of an operation, order, issue, connection or mapping.
     pub target: &'a str,
+    /// The order that the decision concerns, by [`OrderKey::of_issues`]. An erasure finds the
+    /// reason by it, because an entry outlives the operation or the issue that is its target.
+    pub order: Option<&'a OrderKey>,
     /// The client, or the component of this service.
     pub who: &'a str,
     /// The decision, as one word.
@@ -38,6 +42,8 @@ pub fn record(db: &mut Db, entry: &Entry<'_>) -> Result<(), DbError> {
         audit_log::tenant_id.eq(entry.tenant_id),
         audit_log::operation_id.eq(entry.decision_id),
         audit_log::target_operation_id.eq(entry.target),
+        audit_log::channel.eq(entry.order.map(|key| key.channel.as_str())),
+        audit_log::external_order_id.eq(entry.order.map(|key| key.external_order_id.as_str())),
         audit_log::client_id.eq(entry.who),
         audit_log::decision.eq(entry.decision),
         audit_log::erp_reference.eq(entry.erp_reference),

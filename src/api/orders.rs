@@ -537,7 +537,8 @@ struct OrderView {
     /// When the order last changed, in UTC.
     #[schema(format = DateTime)]
     updated_at: String,
-    /// When personal data was erased from the order, in UTC. Absent if it was not.
+    /// When personal data was erased from the order, in UTC. Absent if it was not. Later shipments,
+    /// refunds and reversals are recorded without their tracking number, tracking URL and reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(format = DateTime, nullable = false)]
     erased_at: Option<String>,

@@ -84,7 +84,8 @@ pub async fn create_shipment(
 /// The ERP reports new tracking data for a shipment
 ///
 /// Replaces the carrier, tracking number, tracking URL and shipping time. Omitted fields are
-/// cleared. If anything changed, the order gets a new `ETag` and a connected shop is notified.
+/// cleared. If anything changed, the order gets a new `ETag` and a connected shop is notified. An
+/// order with an `erasedAt` gets no tracking number and no tracking URL.
 ///
 /// The body names the shipment by its order and its `externalShipmentId`. With `reference`, an ERP
 /// needs none of the service's ids, which change if the service's database is restored from a backup.

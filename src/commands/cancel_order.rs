@@ -7,7 +7,7 @@ use ledger::{Ledger, LedgerEvent, StateEvent};
 use model::body::{Body, Text};
 use model::order::id::ORDER_ID;
 
-use super::{Command, Method, Spec, audit, cause, lock_order, order_output};
+use super::{Command, Method, Spec, audit_order, cause, lock_order, order_output};
 use crate::connections::connection;
 use crate::db::DbError;
 use crate::id::OrderId;
@@ -16,7 +16,7 @@ use crate::idempotency::operation;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::orders::rows::order::{CancelledBy, OrderRow, Status};
-use crate::orders::{Update, lifecycle, stored_ledger};
+use crate::orders::{Update, erase, lifecycle, stored_ledger};
 use crate::outbox::{self, Cause};
 use crate::problem::{Code, Problem};
 use crate::stock::reservation;
@@ -143,6 +143,7 @@ fn cancel(
         let event = LedgerEvent::State(StateEvent::CancelRequested(by));
         let requested = Update::of_ledger(tx.db, tenant_id, order, update.before().clone(), event)?;
 
+        let reason = erase::admitted(order, reason);
         let notice = Notice::OrderCancelled { reason };
         is_queued = outbox::enqueue_notice(tx.db, cause, order, notice, requested.after())?;
         if is_queued {
@@ -162,7 +163,7 @@ fn cancel(
     let has_message =
         is_queued || (!is_shop && lifecycle::announce_cancellation(tx.db, cause, order)?);
     if !is_shop {
-        audit(tx, "cancel", &order.order_id, None, reason)?;
+        audit_order(tx, "cancel", order, None, reason)?;
     }
 
     let order_id = order.order_id.clone();

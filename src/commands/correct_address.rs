@@ -8,7 +8,7 @@ use model::order::id::ORDER_ID;
 use model::order::{Address, Order};
 
 use super::put_order::PutOrder;
-use super::{Command, Method, Spec, audit, lock_order};
+use super::{Command, Method, Spec, audit_order, lock_order};
 use crate::commands::precondition::Precondition;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
@@ -105,13 +105,7 @@ impl Command for CorrectAddress {
             order,
         };
         let output = edit.edit(tx, &row)?;
-        audit(
-            tx,
-            "correct address",
-            &row.order_id,
-            None,
-            reason.as_deref(),
-        )?;
+        audit_order(tx, "correct address", &row, None, reason.as_deref())?;
         Ok(output)
     }
 }

@@ -18,7 +18,7 @@ use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::orders::rows::order::OrderRow;
 use crate::orders::rows::refund::{self, Refund, RefundRow};
-use crate::orders::{Update, lifecycle, stored_ledger};
+use crate::orders::{Update, erase, lifecycle, stored_ledger};
 use crate::outbox;
 use crate::problem::{Code, Links, Problem};
 
@@ -48,9 +48,10 @@ impl Command for CreateRefund {
         intent.parse().map(CreateRefund)
     }
 
-    fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+    fn execute(mut self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         // The lock serializes the refunds of one order, so each sees the earlier ones.
         let order = lock_order(tx, &OrderId::from(&self.0.order_id))?;
+        self.0 = erase::admitted(&order, self.0);
         let ledger = self.admit(tx, &order)?;
         self.reject_unknown_lines(&ledger)?;
 
@@ -77,8 +78,9 @@ impl Command for CreateRefund {
 impl Reportable for CreateRefund {
     /// The refund may name a line that is unknown here, because the shop's edit is still to come.
     /// For the same reason it cancels nothing: the inbox decides that from the shop's figures.
-    fn record(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+    fn record(mut self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let order = lock_order(tx, &OrderId::from(&self.0.order_id))?;
+        self.0 = erase::admitted(&order, self.0);
         let ledger = self.admit(tx, &order)?;
 
         let tenant_id = &tx.request.tenant_id;

@@ -15,7 +15,7 @@ use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::orders::rows::order::{Fulfilment, OrderRow};
 use crate::orders::rows::shipment::{self, ShipmentRow};
-use crate::orders::{Update, lifecycle, stored_ledger};
+use crate::orders::{Update, erase, lifecycle, stored_ledger};
 use crate::problem::{Code, Links, Problem};
 
 /// The limit per order, because every read of an order loads all its shipments.
@@ -177,7 +177,7 @@ impl CreateShipment {
         order: &OrderRow,
         ledger: &Ledger,
     ) -> Result<(shipment::Shipment, bool), CommandError> {
-        let new = self.0.of_order(&order.order_id);
+        let new = erase::admitted(order, self.0.of_order(&order.order_id));
         let too_much =
             |detail: &str| Problem::about_order(Code::ShippedTooMuch, detail, &order.order_id);
 

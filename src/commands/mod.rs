@@ -7,11 +7,12 @@
 use model::body;
 
 use crate::access::audit_log;
-use crate::connections::shop;
+use crate::connections::shop::{self, OrderKey};
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
+use crate::orders::erase;
 use crate::orders::rows::order::{self, OrderRow, Status};
 use crate::outbox::{self, cause};
 use crate::problem::{Code, Problem};
@@ -145,12 +146,38 @@ fn order_output(order_id: OrderId, state: Status, has_message: bool) -> CommandO
     }
 }
 
-/// Writes the audit log entry of a command. `target` is the id of what it changed, and `value` the
-/// ERP's name for that.
+/// Writes the audit log entry of a command that has changed an order. `value` is what was decided,
+/// such as an amount.
+fn audit_order(
+    tx: &mut Tx<'_>,
+    decision: &'static str,
+    order: &OrderRow,
+    value: Option<&str>,
+    reason: Option<&str>,
+) -> Result<(), CommandError> {
+    let key = OrderKey::of_issues(&tx.request.tenant_id, order);
+    let reason = erase::admitted(order, reason);
+
+    record_decision(tx, decision, &order.order_id, Some(&key), value, reason)
+}
+
+/// Writes the audit log entry of a command that concerns no order. `target` is the id of what it
+/// changed, and `value` the ERP's name for that.
 fn audit(
     tx: &mut Tx<'_>,
     decision: &'static str,
     target: &str,
+    value: Option<&str>,
+    reason: Option<&str>,
+) -> Result<(), CommandError> {
+    record_decision(tx, decision, target, None, value, reason)
+}
+
+fn record_decision(
+    tx: &mut Tx<'_>,
+    decision: &'static str,
+    target: &str,
+    order: Option<&OrderKey>,
     value: Option<&str>,
     reason: Option<&str>,
 ) -> Result<(), CommandError> {
@@ -160,6 +187,7 @@ fn audit(
         tenant_id: &tx.request.tenant_id,
         decision_id: &decision_id,
         target,
+        order,
         who: &tx.request.client_id,
         decision,
         erp_reference: value,

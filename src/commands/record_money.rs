@@ -13,7 +13,7 @@ use model::refund::ReturnedVia;
 use super::create_payment::CreatePayment;
 use super::create_refund::CreateRefund;
 use super::return_refund::ReturnRefund;
-use super::{Command, Method, Spec, audit, lock_order, order_output, reverse_payment};
+use super::{Command, Method, Spec, audit_order, lock_order, order_output, reverse_payment};
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -101,7 +101,7 @@ impl Command for RecordMoney {
 
         let amount = format_money(self.transfer.amount, &ledger);
         let reason = self.transfer.reason.as_deref();
-        audit(tx, decision, &self.order_id, Some(&amount), reason)?;
+        audit_order(tx, decision, &order, Some(&amount), reason)?;
         Ok(output)
     }
 }

@@ -6,6 +6,7 @@ use diesel::prelude::*;
 use crate::access::audit_log::{self, Entry};
 use crate::connections::connection::{self, Destination};
 use crate::connections::connectors;
+use crate::connections::shop::OrderKey;
 use crate::db::schema::{operations, outbox};
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
@@ -16,7 +17,7 @@ use crate::on_db;
 use crate::orders::rows::order::{self, OrderRow};
 use crate::orders::rows::order_check::queue;
 use crate::orders::transition::{self, Transition};
-use crate::orders::{lifecycle, rejected};
+use crate::orders::{erase, lifecycle, rejected};
 use crate::outbox::{Kind, State};
 use crate::problem::{Code, Links, Problem};
 
@@ -144,10 +145,11 @@ impl Target {
             tenant_id: &request.tenant_id,
             decision_id: &request.operation_id,
             target: &self.operation_id,
+            order: Some(&OrderKey::of_issues(&request.tenant_id, &self.order)),
             who: &request.client_id,
             decision: name,
             erp_reference,
-            reason,
+            reason: erase::admitted(&self.order, reason),
             trace_id: &request.trace_id,
             now: tx.now,
         };

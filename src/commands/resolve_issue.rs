@@ -5,7 +5,7 @@ use model::body::{Body, Text, Violations, code};
 use model::json::Json;
 
 use super::reverse_payment::take_back_duplicate;
-use super::{Command, Method, Spec, audit, cause, lock_order};
+use super::{Command, Method, Spec, audit_order, cause, lock_order, record_decision};
 use crate::access::audit_log::{self, Entry};
 use crate::connections::connectors;
 use crate::idempotency::fingerprint::Intent;
@@ -14,7 +14,7 @@ use crate::idempotency::tx::Tx;
 use crate::issues::{self, Answer, Issue, IssueResolution, StoredIssue, dead_letters, of_erp};
 use crate::orders::rows::order::{OrderRow, save_state};
 use crate::orders::rows::{order_check, refund};
-use crate::orders::{Update, decision, questions, review, stored_ledger};
+use crate::orders::{Update, decision, erase, questions, review, stored_ledger};
 use crate::problem::{Code, Links, Problem};
 
 /// The name of the issue's id, in the path and in the response.
@@ -205,15 +205,23 @@ impl ResolveIssue {
             Some(order) if resolution == IssueResolution::Accept => order.order_id.as_str(),
             _ => self.issue_id.as_str(),
         };
+        let reason = self.decision.reason.as_deref();
+        let reason = match &order {
+            Some(order) => erase::admitted(order, reason),
+            None => reason,
+        };
+
         let request = tx.request;
+        let key = open.order_key(&request.tenant_id);
         let entry = Entry {
             tenant_id: &request.tenant_id,
             decision_id: &request.operation_id,
             target,
+            order: key.as_ref(),
             who: &request.client_id,
             decision,
             erp_reference: None,
-            reason: self.decision.reason.as_deref(),
+            reason,
             trace_id: &request.trace_id,
             now: tx.now,
         };
@@ -250,7 +258,10 @@ impl ResolveIssue {
         // The work that has asked about a shop as a whole finds the answer when it runs next.
         let Some(order) = order else {
             apply(tx, question, IssueResolution::Answer(answer))?;
-            audit(tx, "answer", &self.issue_id, Some(answer.label()), reason)?;
+
+            let key = question.order_key(tenant_id);
+            let label = Some(answer.label());
+            record_decision(tx, "answer", &self.issue_id, key.as_ref(), label, reason)?;
             return Ok(self.output("done"));
         };
 
@@ -261,7 +272,7 @@ impl ResolveIssue {
         };
 
         apply(tx, question, IssueResolution::Answer(answer))?;
-        audit(tx, "answer", &order.order_id, Some(answer.label()), reason)?;
+        audit_order(tx, "answer", &order, Some(answer.label()), reason)?;
 
         let has_message = match update {
             Some(update) if answer == Answer::OnlyOnce => take_back_duplicate(tx, &order, &update)?,

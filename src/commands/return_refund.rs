@@ -6,7 +6,7 @@ use model::body::Body;
 use model::refund::ReturnedVia;
 
 use super::create_refund::refund_path;
-use super::{Command, Method, Spec, audit, cause, check_message_limit, lock_order};
+use super::{Command, Method, Spec, audit_order, cause, check_message_limit, lock_order};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -126,7 +126,8 @@ impl Command for RecordReturn {
         let output = self.0.execute(tx)?;
 
         if let Some(order_id) = &output.order_id {
-            audit(tx, "record return", order_id, Some(via.as_str()), None)?;
+            let order = lock_order(tx, order_id)?;
+            audit_order(tx, "record return", &order, Some(via.as_str()), None)?;
         }
         Ok(output)
     }

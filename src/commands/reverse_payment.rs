@@ -16,7 +16,7 @@ use crate::issues::of_erp;
 use crate::orders::rows::order::OrderRow;
 use crate::orders::rows::order::reversals::{self, StoredReversal};
 use crate::orders::rows::payment;
-use crate::orders::{Update, duplicate_payment, lifecycle, stored_ledger};
+use crate::orders::{Update, duplicate_payment, erase, lifecycle, stored_ledger};
 use crate::problem::{Code, Problem};
 
 /// The path parameter that names the payment.
@@ -76,6 +76,7 @@ pub(super) fn reverse(
 ) -> Result<bool, CommandError> {
     let tenant_id = &tx.request.tenant_id;
     check_digits(reversal, order)?;
+    let reversal = erase::admitted(order, reversal.clone());
 
     let ledger = stored_ledger::load(tx.db, tenant_id, order)?;
     let payment = stored_ledger::payments(tx.db, tenant_id, &order.order_id, &ledger)?
@@ -90,7 +91,7 @@ pub(super) fn reverse(
         return Err(Problem::about_order(Code::ReversalTooHigh, detail, &order.order_id).into());
     }
 
-    store(tx, order, payment_id, reversal)?;
+    store(tx, order, payment_id, &reversal)?;
     Ok(update.apply(tx.db, cause(tx))?)
 }
 

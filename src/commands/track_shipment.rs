@@ -12,9 +12,9 @@ use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::orders::lifecycle;
 use crate::orders::rows::order::{self, Change, OrderRow};
 use crate::orders::rows::shipment::{self, Shipment, ShipmentRow, Tracking};
+use crate::orders::{erase, lifecycle};
 use crate::problem::{Code, Problem};
 
 model::body! {
@@ -115,7 +115,7 @@ fn replace_tracking(
     check_message_limit(tx, &order)?;
 
     let before: Shipment = order::read(&known.document)?;
-    let after = before.clone().with_tracking(tracking);
+    let after = erase::admitted(&order, before.clone().with_tracking(tracking));
     if after == before {
         return Ok(output(200, known.shipment_id, order.order_id));
     }

@@ -254,6 +254,8 @@ diesel::table! {
         reason -> Nullable<Text>,
         trace_id -> Text,
         created_at -> Timestamp,
+        channel -> Nullable<Text>,
+        external_order_id -> Nullable<Text>,
     }
 }
 
@@ -423,6 +425,7 @@ diesel::table! {
         forget_at -> Nullable<Timestamp>,
         snapshot -> Nullable<Text>,
         holds_stock -> Bool,
+        erased_at -> Nullable<Timestamp>,
     }
 }
 

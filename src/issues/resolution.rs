@@ -14,8 +14,8 @@ use crate::db::schema::issues;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::on_db;
-use crate::orders::rows::order::OrderRow;
 use crate::orders::rows::order::booked_by_hand::{self, ManualBooking, ManualKind};
+use crate::orders::rows::order::{self, OrderRow};
 use crate::orders::rows::order_check;
 
 /// What an operator decides about an issue.
@@ -75,10 +75,7 @@ pub fn resolve(
         return Ok(false);
     }
 
-    // An issue about a shop as a whole has no order.
-    let external_order_id = open.external_order_id.as_deref();
-    let key = external_order_id.map(|id| OrderKey::new(tenant_id, &open.channel, id));
-
+    let key = open.order_key(tenant_id);
     match (resolution, &key) {
         (IssueResolution::Retry, Some(key)) => evaluate_again(db, key, Source::Recheck)?,
         (IssueResolution::Import, Some(key)) => evaluate_again(db, key, Source::Import)?,
@@ -155,6 +152,12 @@ fn follow_closing(
     let still_open = open_rows_of_order(db, key)?;
     if still_open.is_empty() {
         snapshots::keep_until(db, key, forget_at)?;
+
+        // The snapshot of an erased order must not wait that long. A recheck drops it.
+        let order = order::by_shop_id(db, &key.tenant_id, &key.channel, &key.external_order_id)?;
+        if order.is_some_and(|order| order.erased_at.is_some()) {
+            evaluate_again(db, key, Source::Recheck)?;
+        }
     }
 
     // The operator has taken over the refund, but not the payment that waited for the refund. A

@@ -1,5 +1,6 @@
-//! Permanently removes personal data from finished orders. What replays, reconciliation and
-//! accounting need is kept: ids, amounts, dates, SKUs, keys and fingerprints.
+//! Permanently removes personal data from finished orders, and keeps later commands from adding any.
+//! What replays, reconciliation and accounting need is kept: ids, amounts, dates, SKUs, keys and
+//! fingerprints. `docs/reference/personal-data.md` says of each column what it can hold.
 
 use std::collections::BTreeSet;
 
@@ -7,25 +8,50 @@ use diesel::prelude::*;
 use model::body::Body;
 use model::email;
 use model::order::{Address, Discount, Order, OrderLine, OrderPayment};
+use model::payment::Reversal;
 
 use super::rows::order::{self, OrderRow};
 use super::rows::refund::{self, Refund};
 use super::rows::shipment::{self, Shipment};
 use crate::access::audit_log::{Entry, record};
 use crate::connections::shop::{OrderKey, events};
-use crate::db::schema::{attempts, audit_log, operations, order_names, orders, outbox};
+use crate::db::schema::{attempts, audit_log, connections, order_names, orders, outbox};
 use crate::db::{self, Db, DbError};
 use crate::id::{OrderId, TenantId};
 use crate::outbox::{Kind, State};
-use crate::{issues, on_db, outbox as messages};
+use crate::{issues, of_order, on_db, outbox as messages};
 
 /// Which orders to erase.
 #[derive(Clone, Copy, Debug)]
 pub enum EraseTarget<'a> {
     /// One order, by its id.
     Order(&'a OrderId),
-    /// All orders of a customer, by the shop's customer id or by email address.
-    Customer(&'a str),
+    /// All orders of a customer.
+    Customer(Customer<'a>),
+}
+
+/// A customer, as an administrator names one.
+#[derive(Clone, Copy, Debug)]
+pub struct Customer<'a> {
+    /// An email address, or a shop's customer id.
+    pub id: &'a str,
+    /// The channel whose orders count. `None` means every channel.
+    pub channel: Option<&'a str>,
+}
+
+impl Customer<'_> {
+    /// Whether the customer is named by an email address. That is the same person in every channel,
+    /// whereas two shops can each have a customer 17.
+    #[must_use]
+    pub fn is_email_address(&self) -> bool {
+        is_email_address(self.id)
+    }
+
+    /// Whether the orders of this channel count.
+    #[must_use]
+    pub fn includes(&self, channel: &str) -> bool {
+        self.channel.is_none_or(|own| own == channel)
+    }
 }
 
 /// Why nothing was erased.
@@ -34,10 +60,16 @@ pub enum EraseError {
     /// No order matches.
     #[error("the tenant has no such order")]
     Unknown,
+    /// The customer id is in use in these channels, where it may belong to different people.
+    #[error(
+        "nothing was erased, because the channels '{}' each have a customer with this id: choose one with --channel",
+        .0.join("', '")
+    )]
+    SeveralChannels(Vec<String>),
     /// The data is still needed for a delivery or an open issue.
     #[error("nothing was erased, because order {order_id} is still in progress: {why}")]
     Open {
-        /// The order that could not be erased.
+        /// The order that could not be erased: its id, or its channel and the shop's id.
         order_id: String,
         /// What is still pending.
         why: String,
@@ -53,56 +85,135 @@ const ERASE: &str = "erase";
 /// Why an order that the inbox or an operator still has to deal with cannot be erased.
 pub const UNPROCESSED_EVENT: &str = "a webhook event or an issue about it is not dealt with yet";
 
-/// Erases the personal data of the selected orders, inside the caller's transaction, and writes the
-/// reason to the audit log. Returns the orders, which are locked. Erasing an order again does no harm.
-///
-/// The caller erases what the features have stored about those orders, in the same transaction.
-///
-/// # Errors
-/// An [`EraseError`]. One order that is still in progress keeps all of them from being erased.
-pub fn erase_orders(
+/// Something that belongs to an order, and of which a part can name the customer.
+pub trait Personal {
+    /// The same without that part.
+    #[must_use]
+    fn anonymized(self) -> Self;
+}
+
+/// What may be stored of something new about an order. An erased order can still be shipped or
+/// refunded, and that has to be recorded, but without a tracking number or a reason.
+#[must_use]
+pub fn admitted<T: Personal>(order: &OrderRow, new: T) -> T {
+    if order.erased_at.is_some() {
+        new.anonymized()
+    } else {
+        new
+    }
+}
+
+/// A carrier shows the recipient to whoever has the tracking number.
+impl Personal for Shipment {
+    fn anonymized(self) -> Shipment {
+        Shipment {
+            tracking_number: None,
+            tracking_url: None,
+            ..self
+        }
+    }
+}
+
+impl Personal for Refund {
+    fn anonymized(self) -> Refund {
+        Refund {
+            reason: None,
+            ..self
+        }
+    }
+}
+
+impl Personal for Reversal {
+    fn anonymized(self) -> Reversal {
+        Reversal {
+            reason: None,
+            ..self
+        }
+    }
+}
+
+/// A free text, such as an operator's reason.
+impl Personal for Option<&str> {
+    fn anonymized(self) -> Self {
+        None
+    }
+}
+
+/// The imported orders that a target selects, including those that are erased already.
+pub fn find_orders(
     db: &mut Db,
     tenant_id: &TenantId,
     target: EraseTarget<'_>,
-    reason: &str,
-) -> Result<Vec<OrderRow>, EraseError> {
-    let found = match target {
-        EraseTarget::Order(order_id) => vec![order_id.clone()],
-        EraseTarget::Customer(customer) => orders_of_customer(db, tenant_id, customer)?,
+) -> Result<Vec<OrderRow>, DbError> {
+    let customer = match target {
+        EraseTarget::Order(order_id) => {
+            return Ok(order::find(db, tenant_id, order_id)?.into_iter().collect());
+        }
+        EraseTarget::Customer(customer) => customer,
     };
 
-    // Every command locks an order before it queues a message for it. So with these locks, no new
-    // work can begin between the check and the erasure.
-    let order_ids: Vec<&OrderId> = found.iter().collect();
-    let orders = order::lock_all(db, tenant_id, &order_ids)?;
-    if orders.is_empty() {
-        return Err(EraseError::Unknown);
+    let mut found = Vec::new();
+    for order_id in orders_of_customer(db, tenant_id, customer.id)? {
+        found.extend(order::find(db, tenant_id, &order_id)?);
     }
 
-    for order in &orders {
-        if let Some(why) = pending_work(db, tenant_id, order)? {
-            return Err(EraseError::Open {
-                order_id: order.order_id.to_string(),
-                why,
-            });
-        }
-    }
+    found.retain(|order| customer.includes(&order.channel));
+    Ok(found)
+}
 
+/// Checks that no work needs an order's personal data any more.
+///
+/// # Errors
+/// [`EraseError::Open`], which describes that work.
+pub fn require_finished(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+) -> Result<(), EraseError> {
+    match pending_work(db, tenant_id, order)? {
+        Some(why) => Err(EraseError::Open {
+            order_id: order.order_id.to_string(),
+            why,
+        }),
+        None => Ok(()),
+    }
+}
+
+/// Erases the personal data of a locked order that [is finished](require_finished), and writes the
+/// reason to the audit log. Erasing an order again does no harm.
+///
+/// The caller erases what the features have stored about the order, in the same transaction.
+pub fn erase_order(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+    reason: &str,
+) -> Result<(), DbError> {
     let now = db.now()?;
-    for order in &orders {
-        erase_content(db, tenant_id, order, now)?;
-        erase_shipments_and_refunds(db, tenant_id, order, now)?;
-        erase_messages(db, tenant_id, order)?;
-        erase_reasons_of_operators(db, tenant_id, order)?;
-        record_in_audit_log(db, tenant_id, &order.order_id, reason, now)?;
-    }
+    erase_content(db, tenant_id, order, now)?;
+    erase_shipments_and_refunds(db, tenant_id, order, now)?;
+    erase_messages(db, tenant_id, order)?;
 
-    Ok(orders)
+    let key = OrderKey::of_issues(tenant_id, order);
+    erase_reasons_and_record(db, &key, &order.order_id, reason)
+}
+
+/// Removes the last errors of a tenant's connections. Each may quote what an ERP has said about a
+/// customer, and none says about which one. A connection that still fails soon has a new error.
+pub fn erase_errors_of_connections(db: &mut Db, tenant_id: &TenantId) -> Result<(), DbError> {
+    let of_tenant = connections::table.filter(connections::tenant_id.eq(tenant_id));
+    on_db!(db, conn => diesel::update(of_tenant)
+        .set((
+            connections::last_error.eq(None::<String>),
+            connections::pause_reason.eq(None::<String>),
+            connections::poll_error.eq(None::<String>),
+        ))
+        .execute(conn))?;
+    Ok(())
 }
 
 /// Whether a text that identifies a customer is an email address, and not an opaque id.
-#[must_use]
-pub fn is_email_address(customer: &str) -> bool {
+fn is_email_address(customer: &str) -> bool {
     customer.contains('@')
 }
 
@@ -168,7 +279,7 @@ fn pending_work(
 }
 
 /// Whether an order has a webhook event that the inbox has yet to process, or an open issue.
-fn has_pending_event_or_open_issue(db: &mut Db, key: &OrderKey) -> Result<bool, DbError> {
+pub fn has_pending_event_or_open_issue(db: &mut Db, key: &OrderKey) -> Result<bool, DbError> {
     if events::first_pending(db, key)?.is_some() {
         return Ok(true);
     }
@@ -211,24 +322,15 @@ fn erase_shipments_and_refunds(
 ) -> Result<(), DbError> {
     for row in shipment::of_orders(db, tenant_id, &[&order.order_id])? {
         let shipment: Shipment = order::read(&row.document)?;
-        let kept = Shipment {
-            tracking_number: None,
-            tracking_url: None,
-            ..shipment
-        };
-        shipment::replace(db, &row, &kept, now)?;
+        shipment::replace(db, &row, &shipment.anonymized(), now)?;
     }
 
     for row in refund::including_withdrawn(db, tenant_id, &order.order_id)? {
         let refund: Refund = order::read(&row.document)?;
-        let kept = Refund {
-            reason: None,
-            ..refund
-        };
-        refund::replace(db, &row, &kept)?;
+        refund::replace(db, &row, &refund.anonymized())?;
     }
 
-    order::reversals::erase_reasons(db, tenant_id, order)
+    order::reversals::replace_each(db, tenant_id, order, Reversal::anonymized)
 }
 
 /// The order without personal data. Every field is listed, so that a new one does not compile until
@@ -363,55 +465,32 @@ fn erase_messages(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result
     Ok(())
 }
 
-/// Removes from the audit log the reasons that operators gave for their decisions about the order,
-/// because a reason may name the customer.
-fn erase_reasons_of_operators(
+/// Removes from the audit log the reasons that operators gave for their decisions about an order,
+/// imported or not, and records the erasure there. `name` is what the entry calls the order.
+pub fn erase_reasons_and_record(
     db: &mut Db,
-    tenant_id: &TenantId,
-    order: &OrderRow,
-) -> Result<(), DbError> {
-    // The decisions about one of the order's operations.
-    let operations_of_order = operations::table
-        .filter(operations::tenant_id.eq(tenant_id))
-        .filter(operations::order_id.eq(&order.order_id))
-        .select(operations::operation_id);
-    on_db!(&mut *db, conn => diesel::update(audit_log::table
-        .filter(audit_log::tenant_id.eq(tenant_id))
-        .filter(audit_log::target_operation_id.eq_any(operations_of_order)))
-        .set(audit_log::reason.eq(None::<String>))
-        .execute(conn))?;
-
-    // The decisions about the order itself. The reason for an earlier erasure is kept.
-    on_db!(db, conn => diesel::update(audit_log::table
-        .filter(audit_log::tenant_id.eq(tenant_id))
-        .filter(audit_log::target_operation_id.eq(&order.order_id))
-        .filter(audit_log::decision.ne(ERASE)))
-        .set(audit_log::reason.eq(None::<String>))
-        .execute(conn))?;
-
-    Ok(())
-}
-
-/// Records the erasure in the audit log. The entry's target is the order and not an operation,
-/// because the order's operations may have been deleted.
-fn record_in_audit_log(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    order_id: &OrderId,
+    key: &OrderKey,
+    name: &str,
     reason: &str,
-    now: db::Timestamp,
 ) -> Result<(), DbError> {
+    // Who decided what, and when, is kept. So is the reason for an earlier erasure.
+    let decisions = of_order!(audit_log, key).filter(audit_log::decision.ne(ERASE));
+    on_db!(&mut *db, conn => diesel::update(decisions)
+        .set(audit_log::reason.eq(None::<String>))
+        .execute(conn))?;
+
     let id = uuid::Uuid::new_v4().simple().to_string();
     let entry = Entry {
-        tenant_id,
+        tenant_id: &key.tenant_id,
         decision_id: &format!("erase_{id}"),
-        target: order_id,
+        target: name,
+        order: Some(key),
         who: "command line",
         decision: ERASE,
         erp_reference: None,
         reason: Some(reason),
         trace_id: &id,
-        now,
+        now: db.now()?,
     };
     record(db, &entry)
 }

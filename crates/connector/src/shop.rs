@@ -66,6 +66,9 @@ pub trait ShopConnector: Send + Sync {
     /// The id of the order in a payload, if it has one.
     fn order_id(&self, payload: &str) -> Option<String>;
 
+    /// Who has placed the order in a payload, even if the rest of it is unreadable.
+    fn buyer(&self, payload: &str) -> Buyer;
+
     /// Parses an order, from a webhook or from the API.
     ///
     /// # Errors
@@ -125,6 +128,15 @@ pub fn variation_of(variant_id: &str) -> &str {
         Some((variation, digest)) if !digest.contains('#') => variation,
         _ => variant_id,
     }
+}
+
+/// Who has placed a shop's order.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Buyer {
+    /// The shop's id of the customer. A guest has none.
+    pub customer_id: Option<String>,
+    /// The customer's email address, as the shop spells it.
+    pub email: Option<String>,
 }
 
 /// A line whose SKU comes from a setting that may be meant for another variant.

@@ -78,6 +78,7 @@ pub fn record(db: &mut Db, event: &Event<'_>) -> Result<(), DbError> {
         tenant_id: event.tenant_id,
         decision_id: &format!("security_{id}"),
         target: TARGET,
+        order: None,
         who: event.who,
         decision: event.action.as_str(),
         erp_reference: Some(event.subject),

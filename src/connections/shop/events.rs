@@ -98,7 +98,7 @@ pub fn is_pending() -> SqlLiteral<Bool> {
     sql("inbox_events.due_at IS NOT NULL")
 }
 
-/// Filters `inbox_events`, `shop_orders` or `issues` by an [`OrderKey`].
+/// Filters `inbox_events`, `shop_orders`, `issues` or `audit_log` by an [`OrderKey`].
 #[macro_export]
 macro_rules! of_order {
     ($table:ident, $key:expr) => {

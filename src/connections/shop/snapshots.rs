@@ -21,7 +21,7 @@ pub struct ShopOrder {
     pub modified_at: Option<Timestamp>,
     /// When we learned that the shop has deleted the order.
     pub deleted_at: Option<Timestamp>,
-    /// The `Snapshot::identity` of the imported order. It never changes, and reveals a reused id.
+    /// The `Snapshot::identity` of the imported or erased order. It reveals a reused id.
     pub identity: Option<String>,
     /// Where the last applied event came from.
     pub source: Source,
@@ -33,6 +33,9 @@ pub struct ShopOrder {
     pub snapshot: Option<String>,
     /// Whether the shop has deducted its goods, although it does not count as a purchase yet.
     pub holds_stock: bool,
+    /// When the order was erased, after an operator had closed the issue that kept it from being
+    /// imported. It is then never imported. An imported order has this date in its own row.
+    pub erased_at: Option<Timestamp>,
 }
 
 /// Loads the row of an order.

@@ -184,6 +184,27 @@ fn the_audit_log_keeps_its_entries() {
     }
 }
 
+/// An erasure finds a decision's reason by the order that its entry names.
+#[test]
+fn each_decision_about_an_order_names_that_order() {
+    let targets = [
+        "SELECT order_id FROM orders",
+        "SELECT operation_id FROM operations WHERE order_id IS NOT NULL",
+        "SELECT issue_id FROM issues WHERE external_order_id IS NOT NULL",
+    ];
+
+    for dialect in DIALECTS {
+        let (database, _) = Saved::CurrentRows.upgraded(dialect);
+
+        for target in targets {
+            let decisions = format!("audit_log WHERE target_operation_id IN ({target})");
+            let with_order = format!("{decisions} AND external_order_id IS NOT NULL");
+            assert!(database.count(&decisions) > 0, "{target}");
+            assert_eq!(database.count(&with_order), database.count(&decisions));
+        }
+    }
+}
+
 #[tokio::test]
 async fn open_issues_keep_their_ids_and_codes() {
     for saved in Saved::ALL {

@@ -1,7 +1,7 @@
 //! Orders whose personal data the shop has removed.
 
-use order_service::orders::erase::EraseTarget;
-use order_service_server::erasure::erase;
+use order_service::orders::erase::{Customer, EraseTarget};
+use order_service_server::erasure::Erasure;
 use serde_json::{Value, json};
 use support::erp::FakeErp;
 use support::relay::{ManualRelay, shop_with};
@@ -39,8 +39,11 @@ on_either_database! {
             expire(&world);
         }
         let order = Capture::read("01b").json();
-        let customer = EraseTarget::Customer(order["billing"]["email"].as_str().expect("an address"));
-        assert_eq!(erase(&mut connect(world.database()), TENANT, customer, "Request 1").expect("nothing is open"), 1);
+        let customer = Customer { id: order["billing"]["email"].as_str().expect("an address"), channel: None };
+        let mut db = connect(world.database());
+        let erasure = Erasure::find(&mut db, TENANT, EraseTarget::Customer(customer)).expect("nothing is open");
+        erasure.execute(&mut db, "Request 1").expect("nothing has changed");
+        assert_eq!(world.count("orders WHERE erased_at IS NOT NULL"), 1);
     }
 
     async fn placeholders_are_not_imported(world: World) {

@@ -44,6 +44,8 @@ pub enum Step {
     HangThenAccept,
     /// Responds with this status and a JSON `message`.
     Status(u16),
+    /// Responds with this status and this message.
+    StatusWith(u16, &'static str),
     /// A proxy responds with this status and an HTML page.
     Page(u16),
     /// Responds with this status and this text, without executing it.
@@ -385,6 +387,11 @@ fn act(state: &State, request: &Request, step: Step) -> Option<String> {
             status,
             "",
             r#"{"message":"the ERP's own words"}"#,
+        )),
+        Step::StatusWith(status, message) => Some(http_response(
+            status,
+            "",
+            &serde_json::json!({ "message": message }).to_string(),
         )),
         Step::Page(status) => Some(http_response(
             status,

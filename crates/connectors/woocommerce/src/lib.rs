@@ -6,8 +6,8 @@
 use chrono::NaiveDate;
 use connector::http::Request;
 use connector::shop::{
-    ApiAccess, Authentication, ShopApi, ShopConnector, ShopError, ShopGateway, Snapshot, Topic,
-    UnreadField, Webhook,
+    ApiAccess, Authentication, Buyer, ShopApi, ShopConnector, ShopError, ShopGateway, Snapshot,
+    Topic, UnreadField, Webhook,
 };
 use connector::stock::Ordered;
 use connector::{Access, Failure};
@@ -110,6 +110,19 @@ impl ShopConnector for WooCommerce {
 
     fn order_id(&self, payload: &str) -> Option<String> {
         read::id(&snapshot::parse_json(payload).ok()?)
+    }
+
+    fn buyer(&self, payload: &str) -> Buyer {
+        let Ok(body) = snapshot::parse_json(payload) else {
+            return Buyer::default();
+        };
+
+        let billing = body.get("billing");
+        let email = billing.and_then(|billing| read::text(billing, "email"));
+        Buyer {
+            customer_id: order::customer_id(&body),
+            email: email.map(String::from),
+        }
     }
 
     fn snapshot(&self, payload: &str, channel: &str, settings: &str) -> Result<Snapshot, String> {

@@ -20,6 +20,11 @@ use super::totals::Totals;
 const BLANK: &str = "The shop sent the order without its key and its customer, as it does while its database is \
     failing. If this persists, save the order in the shop.";
 
+/// The id of the customer's account. WooCommerce gives every guest the id 0.
+pub(super) fn customer_id(shop: &Json) -> Option<String> {
+    id_in(shop, "customer_id").filter(|id| id != "0")
+}
+
 /// Whether the shop failed to load the order's metadata. Only status and lines are right then: the
 /// order looks unpaid and never completed.
 #[must_use]
@@ -42,7 +47,7 @@ pub(super) fn body(shop: &Json, channel: &str, settings: &Settings) -> Result<Va
         );
     }
     lines.extend(totals.difference(shop, &lines));
-    let customer = id_in(shop, "customer_id").filter(|id| id != "0");
+    let customer = customer_id(shop);
     let billing = shop.get("billing").unwrap_or(&Json::Null);
     if is_blank(shop) {
         return Err(BLANK.to_owned());

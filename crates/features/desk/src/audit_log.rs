@@ -185,6 +185,8 @@ fn setting(decision: &str, target: &str) -> Option<String> {
     match decision {
         "map" | "unmap" => Source::from_text(target).map(|source| source.label()),
         "pause" | "resume" => ConnectionId::from_text(target).map(|connection| connection.label()),
+        // An order that was never imported has only its name in the shop.
+        "erase" => Some(target.to_owned()),
         _ => None,
     }
 }

@@ -27,6 +27,7 @@ use order_service::{background, issues};
 
 use crate::queries::{event_queue, shop_poll};
 
+pub mod erasure;
 pub mod plan;
 mod poll;
 mod process;

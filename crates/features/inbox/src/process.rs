@@ -42,7 +42,7 @@ use super::plan::{
 };
 use super::queries::{applied_snapshots, event_queue, past_commands, shop_poll};
 use super::staleness::{self, Applied};
-use super::{Inbox, connector_of};
+use super::{Inbox, connector_of, erasure};
 
 /// The most events of one shop that are processed in one call.
 const BATCH: usize = 1_000;
@@ -143,6 +143,12 @@ impl EventJob<'_> {
 
         let (mut facts, mut row, is_repeat) = self.load_snapshots(&key).await?;
 
+        // The shop has given the id of an erased order to another order, whose customer is not erased.
+        if row.erased_at.is_some() && is_other_order(&row, &facts.current) {
+            row.erased_at = None;
+            row.identity = None;
+        }
+
         for _ in 0..MAX_ACTIONS {
             let is_still_next = self
                 .refresh(&key, &row, &mut facts)
@@ -152,7 +158,15 @@ impl EventJob<'_> {
                 return Ok(());
             }
 
-            let raised = match next_task(plan(&facts)) {
+            // An order that was erased before its import keeps its closed issues, and is left alone.
+            let task = if facts.ours.is_none() && row.erased_at.is_some() {
+                let closed = facts.issues.iter().map(|(issue, _)| issue.clone());
+                NextTask::Commit(closed.collect())
+            } else {
+                next_task(plan(&facts))
+            };
+
+            let raised = match task {
                 NextTask::Perform(action) => {
                     self.perform(action, &key, &mut facts).await?;
                     continue;
@@ -587,17 +601,26 @@ impl EventJob<'_> {
         key: OrderKey,
         row: ShopOrder,
         is_repeat: bool,
-        facts: InboxFacts,
+        mut facts: InboxFacts,
         raised: Vec<Issue>,
     ) -> Result<(), DbError> {
         let event = self.event.clone();
         let ttl = self.inbox.response_ttl;
         let key_retention = self.inbox.key_retention;
 
+        // The shop may still send the personal data of an erased order.
+        let is_erased = match &facts.ours {
+            Some(ours) => ours.erased,
+            None => row.erased_at.is_some(),
+        };
+        if is_erased {
+            facts.current.summary.customer = None;
+        }
+
         // An event is kept only if it brought something. An order that waits for the shop is
         // fetched with every poll, and would otherwise fill the table with copies of one snapshot.
         let is_repeated_fetch = is_repeat && event.source == Source::Fetch;
-        let is_kept = !event.body.is_empty() && !is_repeated_fetch;
+        let is_kept = !event.body.is_empty() && !is_repeated_fetch && !is_erased;
 
         // An order that is not imported may never be, and needs nothing in the ERP so far.
         let unread_fields = if facts.ours.is_some() {
@@ -653,6 +676,11 @@ impl EventJob<'_> {
                         ..row
                     };
                     applied_snapshots::save(db, &key, &row)?;
+
+                    // Only an open issue needs the snapshot of an erased order.
+                    if is_erased && lifetime.is_some() {
+                        erasure::erase_snapshot(db, &key)?;
+                    }
 
                     Ok(Some(stored))
                 })?;
@@ -743,6 +771,14 @@ fn next_task(actions: Vec<InboxAction>) -> NextTask {
         }
     }
     NextTask::Commit(raised)
+}
+
+/// Whether a snapshot is of another order than the one that a row remembers.
+fn is_other_order(row: &ShopOrder, snapshot: &Snapshot) -> bool {
+    match (&row.identity, &snapshot.identity) {
+        (Some(remembered), Some(current)) => remembered != current,
+        _ => false,
+    }
 }
 
 /// The issue of a checkout field that nothing reads, if the ERP may need that field.

@@ -154,6 +154,7 @@ fn empty_row(event: &Event) -> ShopOrder {
         forget_at: None,
         snapshot: None,
         holds_stock: false,
+        erased_at: None,
     }
 }
 

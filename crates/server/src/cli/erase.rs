@@ -1,14 +1,18 @@
 //! `order-service erase`: removes a customer's personal data.
 
-use std::io::{Write, stdout};
+use std::io::{IsTerminal, Write, stderr, stdin, stdout};
 
 use clap::Args;
+use connector::erp::text::customer_name;
+use inbox::erasure::{NotImported, name_of};
+use model::order::Order;
 use order_service::config::Config;
 use order_service::id::{OrderId, TenantId};
-use order_service::orders::erase::EraseTarget;
+use order_service::orders::erase::{Customer, EraseTarget};
+use order_service::orders::rows::order::{self, Fulfilment, OrderRow};
 
-use super::{CliError, open_existing};
-use crate::erasure;
+use super::{CliError, hint, open_existing, printable};
+use crate::erasure::Erasure;
 
 #[derive(Args)]
 pub(crate) struct Erase {
@@ -17,6 +21,10 @@ pub(crate) struct Erase {
     tenant: TenantId,
     #[command(flatten)]
     selection: Selection,
+    /// Erase the customer only in this channel. Required for a customerId that several channels
+    /// have, because each shop numbers its own customers.
+    #[arg(long, conflicts_with = "order")]
+    channel: Option<String>,
     /// The reason, for the audit log. Do not name the person.
     #[arg(long)]
     reason: String,
@@ -33,21 +41,109 @@ struct Selection {
     customer: Option<String>,
 }
 
-/// Erases the orders and prints their number.
+/// Erases the orders and prints their number. On a terminal, it first lists them and asks.
 pub(crate) fn run(config: &Config, args: &Erase) -> Result<(), CliError> {
     let target = match (&args.selection.order, &args.selection.customer) {
         (Some(order_id), _) => EraseTarget::Order(order_id),
-        (None, customer) => EraseTarget::Customer(customer.as_deref().unwrap_or_default()),
+        (None, customer) => EraseTarget::Customer(Customer {
+            id: customer.as_deref().unwrap_or_default(),
+            channel: args.channel.as_deref(),
+        }),
     };
-    let orders = erasure::erase(
-        &mut open_existing(config)?,
-        &args.tenant,
-        target,
-        &args.reason,
-    )?;
+
+    let mut db = open_existing(config)?;
+    let erasure = Erasure::find(&mut db, &args.tenant, target)?;
+
+    if stdin().is_terminal() && !is_confirmed(&erasure)? {
+        return Err("nothing was erased".into());
+    }
+    erasure.execute(&mut db, &args.reason)?;
+
     writeln!(
         stdout(),
-        "{orders} orders erased; backups, logs, the shop and the ERP may still hold the data"
+        "{} orders erased; backups, logs, the shop and the ERP may still hold the data",
+        erasure.order_count()
     )?;
     Ok(())
+}
+
+/// Lists the orders, and asks whether to erase them.
+fn is_confirmed(erasure: &Erasure) -> Result<bool, CliError> {
+    let mut rows = Vec::new();
+    for order in &erasure.orders {
+        rows.push(describe_imported(order)?);
+    }
+    let not_imported = &erasure.shop_data.not_imported;
+    rows.extend(not_imported.iter().map(describe_not_imported));
+    print_table(&rows);
+
+    if erasure.orders.iter().any(waits_for_shipment) {
+        hint("An order that has not shipped loses its address here, and gets no tracking number.");
+    }
+    write!(
+        stderr(),
+        "Erase the personal data of {} orders? This cannot be undone. [y/N] ",
+        erasure.order_count()
+    )?;
+
+    let mut answer = String::new();
+    stdin().read_line(&mut answer)?;
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+}
+
+/// An order's reference, date, customer and progress.
+type Row = [String; 4];
+
+fn describe_imported(order: &OrderRow) -> Result<Row, CliError> {
+    let content: Order = order::read(&order.document)?;
+
+    let customer = if order.erased_at.is_some() {
+        "(erased)".to_owned()
+    } else {
+        customer_name(&content)
+    };
+    let progress = if waits_for_shipment(order) {
+        "NOT SHIPPED"
+    } else if order.fulfilment == Fulfilment::Shipped {
+        "shipped"
+    } else {
+        order.status.as_str()
+    };
+
+    Ok([
+        order.reference.clone(),
+        order.created_at.date().to_string(),
+        customer,
+        progress.to_owned(),
+    ])
+}
+
+fn describe_not_imported(NotImported { key, snapshot }: &NotImported) -> Row {
+    let date = snapshot.created_at.map(|at| at.date().to_string());
+
+    [
+        name_of(key),
+        date.unwrap_or_default(),
+        snapshot.summary.customer.clone().unwrap_or_default(),
+        format!("not imported, '{}' in the shop", snapshot.status),
+    ]
+}
+
+/// Whether some of an order's goods are still to leave.
+fn waits_for_shipment(order: &OrderRow) -> bool {
+    order.state().is_active() && order.fulfilment != Fulfilment::Shipped
+}
+
+fn print_table(rows: &[Row]) {
+    let width_of = |column: usize| {
+        let lengths = rows.iter().map(|row| row[column].chars().count());
+        lengths.max().unwrap_or_default()
+    };
+    let (reference_width, customer_width) = (width_of(0), width_of(2));
+
+    for [reference, date, customer, progress] in rows {
+        hint(printable(&format!(
+            "{reference:reference_width$}  {date:10}  {customer:customer_width$}  {progress}"
+        )));
+    }
 }

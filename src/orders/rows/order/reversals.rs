@@ -66,19 +66,20 @@ pub fn add(
     save(db, tenant_id, order, &reversals)
 }
 
-/// Removes the reasons from the reversals of a locked order, because free text can name a person.
-pub fn erase_reasons(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<(), DbError> {
+/// Replaces each reversal of a locked order with what `change` makes of it.
+pub fn replace_each(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+    change: fn(Reversal) -> Reversal,
+) -> Result<(), DbError> {
     let mut reversals = order.stored_reversals()?;
     if reversals.is_empty() {
         return Ok(());
     }
 
     for stored in &mut reversals {
-        let kept = Reversal {
-            reason: None,
-            ..stored.entry()?.reversal
-        };
-        stored.document = kept.to_json().to_string();
+        stored.document = change(stored.entry()?.reversal).to_json().to_string();
     }
 
     save(db, tenant_id, order, &reversals)

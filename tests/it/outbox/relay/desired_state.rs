@@ -8,7 +8,7 @@ use order_service::connections::connection::{Connection, Destination};
 use order_service::db::Db;
 use order_service::orders::erase::EraseTarget;
 use order_service::outbox::restored::mark_outcomes_unknown;
-use order_service_server::erasure::erase;
+use order_service_server::erasure::Erasure;
 use reqwest::Method;
 use serde_json::{Value, json};
 use support::erp::{FakeErp, Step};
@@ -300,7 +300,8 @@ on_both_databases! {
 
         // Erasure leaves nothing of any payload, nor the reason of the withdrawn refund.
         let order_id = trade.order_id.clone().into();
-        erase(&mut trade.db(), TENANT, EraseTarget::Order(&order_id), "a test").expect("nothing is open");
+        let erasure = Erasure::find(&mut trade.db(), TENANT, EraseTarget::Order(&order_id)).expect("nothing is open");
+        erasure.execute(&mut trade.db(), "a test").expect("nothing has changed");
         let stored = format!("{:?}", world.database().everything()).to_lowercase();
         assert!(!stored.contains("jane"), "{stored}");
     }

@@ -12,6 +12,7 @@ use ledger::sale::{
 use ledger::{Ledger, RefundEntry};
 use model::payment::Payment;
 use order_service::access::audit_log::{self, Entry};
+use order_service::connections::shop::OrderKey;
 use order_service::db::{self, Db, DbError, Timestamp};
 use order_service::id::TenantId;
 use order_service::issues::{IssueCode, IssueState};
@@ -116,6 +117,7 @@ impl LostMoney {
                 tenant_id,
                 decision_id: operation_id,
                 target: &row.operation_id,
+                order: Some(&OrderKey::of_issues(tenant_id, &row)),
                 who: CLIENT_ID,
                 decision: "hand over",
                 erp_reference: None,

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use diesel::prelude::*;
 use order_service::access::audit_log::{self, Entry};
+use order_service::connections::shop::OrderKey;
 use order_service::db::schema::{orders, outbox};
 use order_service::db::{Db, DbError};
 use order_service::id::{OrderId, TenantId};
@@ -119,6 +120,7 @@ pub fn reexport(
             tenant_id,
             decision_id: &operation_id,
             target: &order.operation_id,
+            order: Some(&OrderKey::of_issues(tenant_id, &order)),
             who: request.who,
             decision: "hand over",
             erp_reference: None,

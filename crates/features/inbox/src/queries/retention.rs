@@ -1,13 +1,8 @@
-//! Expiry and erasure of what the inbox stores. Events and snapshots contain personal data; closed
-//! issues do not.
+//! Expiry of what the inbox stores: events, snapshots and closed issues.
 
-use std::collections::BTreeSet;
-
-use diesel::dsl::{exists, sql};
+use diesel::dsl::exists;
 use diesel::prelude::*;
-use diesel::sql_types::{Bool, Text};
-use model::email;
-use order_service::connections::shop::{OrderKey, events};
+use order_service::connections::shop::OrderKey;
 use order_service::db::schema::{inbox_events, issues, shop_orders};
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::id::TenantId;
@@ -116,68 +111,4 @@ fn drop_snapshot(db: &mut Db, key: &OrderKey) -> Result<(), DbError> {
         diesel::delete(row).execute(conn)
     })?;
     Ok(())
-}
-
-/// Finds an order with a pending event or an open issue that mentions an e-mail address. Returns
-/// `channel/id`, because such an order may not have been imported.
-pub fn find_in_progress(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    email: &str,
-) -> Result<Option<String>, DbError> {
-    for spelling in email::spellings(email)
-        .iter()
-        .flat_map(|email| json_spellings(email))
-    {
-        let pattern = format!("%{}%", spelling.replace('_', "|_").replace('%', "|%"));
-        let mentions = |column: &str| {
-            sql::<Bool>(&format!("LOWER({column}) LIKE "))
-                .bind::<Text, _>(pattern.clone())
-                .sql(" ESCAPE '|'")
-        };
-        let pending: Option<(String, Option<String>)> = on_db!(&mut *db, conn => inbox_events::table
-            .filter(inbox_events::tenant_id.eq(tenant_id))
-            .filter(events::is_pending())
-            .filter(mentions("inbox_events.body"))
-            .select((inbox_events::channel, inbox_events::external_order_id))
-            .first(conn)
-            .optional())?;
-        let with_issue: Option<(String, Option<String>)> = on_db!(&mut *db, conn => shop_orders::table
-            .filter(shop_orders::tenant_id.eq(tenant_id))
-            .filter(shop_orders::forget_at.is_null())
-            .filter(mentions("shop_orders.snapshot"))
-            .select((shop_orders::channel, shop_orders::external_order_id.nullable()))
-            .first(conn)
-            .optional())?;
-        if let Some((channel, order_id)) = pending.or(with_issue) {
-            return Ok(Some(format!("{channel}/{}", order_id.unwrap_or_default())));
-        }
-    }
-    Ok(None)
-}
-
-/// The ways in which a lower-case text can appear in JSON. PHP escapes `/` and non-ASCII by
-/// default.
-fn json_spellings(text: &str) -> BTreeSet<String> {
-    let escape = |character: char| {
-        if character.is_ascii() {
-            return character.to_string();
-        }
-        character
-            .encode_utf16(&mut [0; 2])
-            .iter()
-            .fold(String::new(), |text, unit| format!("{text}\\u{unit:04x}"))
-    };
-    let escaped: String = text.chars().map(escape).collect();
-    [text, &escaped]
-        .into_iter()
-        .flat_map(|text| [text.to_owned(), text.replace('/', "\\/")])
-        .collect()
-}
-
-/// Erases what the shop sent about an order that has no pending event and no open issue. Dates
-/// and closed issues stay, so that nothing is sent twice.
-pub fn erase(db: &mut Db, key: &OrderKey) -> Result<(), DbError> {
-    on_db!(&mut *db, conn => diesel::update(of_order!(inbox_events, key)).set(inbox_events::body.eq("")).execute(conn))?;
-    drop_snapshot(db, key)
 }
