@@ -9,8 +9,10 @@ use diesel::prelude::*;
 use diesel::sql_query;
 use diesel::sql_types::{Array, Integer, Text};
 
+use super::schema::tenants;
 use super::{Db, DbError};
 use crate::id::TenantId;
+use crate::on_db;
 
 /// Lets one transaction distribute or alter tables that reference each other. Harmless without
 /// Citus.
@@ -51,6 +53,44 @@ struct Placement {
     /// Citus's number for a worker together with its standbys.
     #[diesel(sql_type = Integer)]
     worker: i32,
+}
+
+/// Runs a query about all tenants, by calling `select` with `None`. That is one statement, however
+/// many tenants there are.
+///
+/// On Citus that statement needs every worker. If it fails there, `select` is called for each tenant,
+/// because such a statement goes only to that tenant's worker. So while a worker is down, the result
+/// has the rows of the other workers' tenants.
+pub fn of_all_tenants<T>(
+    db: &mut Db,
+    select: impl Fn(&mut Db, Option<&TenantId>) -> Result<Vec<T>, DbError>,
+) -> Result<Vec<T>, DbError> {
+    let is_citus = matches!(db, Db::Citus(_));
+    match select(db, None) {
+        Err(DbError::Database(_)) if is_citus => {}
+        result => return result,
+    }
+
+    let all = tenants::table.select(tenants::tenant_id);
+    let all: Vec<TenantId> = on_db!(&mut *db, conn => all.order(tenants::tenant_id).load(conn))?;
+
+    let mut rows = Vec::new();
+    for tenants_of_worker in group_by_citus_worker(db, &all)? {
+        for tenant_id in &tenants_of_worker {
+            match select(db, Some(tenant_id)) {
+                Ok(found) => rows.extend(found),
+                Err(error) => {
+                    log::warn!(
+                        tenant:% = tenant_id, tenants = tenants_of_worker.len(), error:%;
+                        "a Citus worker has failed; the deliveries of its tenants wait"
+                    );
+                    // Each further tenant of this worker would cost another failed connection.
+                    break;
+                }
+            }
+        }
+    }
+    Ok(rows)
 }
 
 /// Groups tenants by the worker that has their rows. It queries only the coordinator, and so works

@@ -27,7 +27,7 @@ mod unprepared;
 mod wal;
 mod watchdog;
 
-pub use citus::group_by_citus_worker;
+pub use citus::{group_by_citus_worker, of_all_tenants};
 pub use clock::Clock;
 pub use connection::{Db, LOCK_WAIT};
 pub use cursor::Cursor;

@@ -6,7 +6,6 @@ use diesel::dsl::{case_when, sql};
 use diesel::prelude::*;
 use diesel::sql_types::{Bool, Text, Timestamp};
 
-use crate::access::api_key;
 use crate::connections::connection::Destination;
 use crate::db::schema::{connections, outbox};
 use crate::db::{self, Db, DbError};
@@ -33,39 +32,8 @@ struct HasDue {
 
 /// The queues of all tenants that have a due message, unless their connection is paused or its
 /// circuit breaker is open.
-///
-/// This is one statement, however many tenants there are. On Citus that statement needs every
-/// worker. While a worker is down, the result has the queues of the other workers' tenants.
 pub fn queues(db: &mut Db) -> Result<Vec<Queue>, DbError> {
-    let is_citus = matches!(db, Db::Citus(_));
-
-    match select_queues(db, None) {
-        Err(DbError::Database(_)) if is_citus => queues_of_running_workers(db),
-        result => result,
-    }
-}
-
-/// Asks for each tenant by itself, because such a statement goes only to that tenant's worker.
-fn queues_of_running_workers(db: &mut Db) -> Result<Vec<Queue>, DbError> {
-    let tenants = api_key::tenants(db)?;
-    let mut due = Vec::new();
-
-    for tenants_of_worker in db::group_by_citus_worker(db, &tenants)? {
-        for tenant_id in &tenants_of_worker {
-            match select_queues(db, Some(tenant_id)) {
-                Ok(queues) => due.extend(queues),
-                Err(error) => {
-                    log::warn!(
-                        tenant:% = tenant_id, tenants = tenants_of_worker.len(), error:%;
-                        "a Citus worker has failed; the deliveries of its tenants wait"
-                    );
-                    // Each further tenant of this worker would cost another failed connection.
-                    break;
-                }
-            }
-        }
-    }
-    Ok(due)
+    db::of_all_tenants(db, select_queues)
 }
 
 /// The due queues of one tenant, or of all tenants.
