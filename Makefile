@@ -54,7 +54,7 @@ simulate-api: ## play simulated orders through the API, against the sample recei
 	@sh tests/tools/need-python.sh
 	SEQUENCES=$(or $(SEQUENCES),300) SEED=$(or $(SEED),0) $(CARGO) test --locked --test simulation -- --nocapture public_api
 
-bench: dist ## run the benchmarks and update docs/benchmarks.md (options: QUICK=1, ONLY=backlog, ONLY=checks, SECONDS=10, AGAINST=binary)
+bench: dist ## run the benchmarks and update docs/benchmarks.md (options: QUICK=1, ONLY=backlog, ONLY=checks, ONLY=statements, SECONDS=10, AGAINST=binary)
 	python3 -B tests/perf/bench.py $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY)) $(if $(SECONDS),--seconds $(SECONDS)) $(if $(AGAINST),--against $(AGAINST))
 
 bench-growth: dist ## benchmark large tables, the desk, retention and long polls (options: ROWS=100000, ONLY=desk)

@@ -2,7 +2,7 @@
 
 The measurements are interleaved and repeated three times, so that a noisy machine affects all alike.
 `QUICK=1` runs one short round and only prints; `ONLY=backlog` runs one part. `AGAINST=binary` also compares
-the service with another build, and `checks.py` describes `ONLY=checks`. A full run fails if a result is beyond its limit.
+the service with another build, and `checks.py` describes `ONLY=checks`, which includes `ONLY=statements`. A full run fails if a result is beyond its limit.
 """
 
 import argparse
@@ -18,6 +18,7 @@ from statistics import median
 import chart
 import checks
 import report
+import statements
 from bulk_load import ORDER
 from fixtures import PROGRAM, TENANT, Erp, Postgres, Service, until
 from load import FIRST_ORDERS, NEXT, Figures, first_orders, pgbench, sqlite_alone, wrk
@@ -203,6 +204,16 @@ def measure_checks(postgres, asked):
     return limited
 
 
+def count_statements(asked):
+    """Prints the statements of an order and of its checks, and writes that section of the page. Returns the limits."""
+    rows, limited = statements.measure(asked.program.resolve())
+
+    section = f"{report.table(statements.HEAD, rows)}\n\n{table_of_limits(limited)}"
+    print(section, flush=True)
+    report.put("make bench ONLY=statements", section)
+    return limited
+
+
 def write(machine, measured, limited):
     """Writes the page and its picture."""
     figures = {key: report.medians(runs) for key, runs in measured.items()}
@@ -252,6 +263,8 @@ def main():
             if not asked.quick:
                 report.put("make bench AGAINST", f"{machine}.\n\n{table}")
         limited = measure_checks(postgres, asked) if "checks".startswith(asked.only) else []
+        if not asked.quick and any(name.startswith(asked.only) for name in ("checks", "statements")):
+            limited += count_statements(asked)
         if chosen:
             print(report.aligned(HEAD))
         for part in chosen * rounds:
