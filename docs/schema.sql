@@ -216,6 +216,8 @@ CREATE INDEX order_checks_by_verdict ON order_checks (tenant_id, verdict, ordere
     WHERE verdict IS NOT NULL;
 CREATE INDEX order_checks_due ON order_checks (tenant_id, due_at)
     WHERE due_at IS NOT NULL;
+CREATE INDEX order_checks_of_all_tenants ON order_checks (due_at, tenant_id)
+    WHERE due_at IS NOT NULL;
 CREATE INDEX order_checks_requested ON order_checks (tenant_id, requested_at)
     WHERE requested_at IS NOT NULL;
 CREATE INDEX order_checks_waiting ON order_checks (tenant_id, invoicing_waits_for)

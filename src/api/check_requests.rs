@@ -15,7 +15,7 @@ use super::http::reader::Reader;
 use crate::commands::named_order::MAX_REFERENCE;
 use crate::db::{Db, DbError};
 use crate::id::TenantId;
-use crate::orders::rows::order_check::queue;
+use crate::orders::rows::order_check::queue::{self, Priority};
 use crate::orders::verdicts::{self, Checking};
 use crate::problem::{Code, Problem};
 
@@ -120,7 +120,7 @@ fn make_due(
     let unknown_references = if checking == Checking::Unsupported {
         Vec::new()
     } else {
-        queue::request(db, tenant_id, references)?
+        queue::make_due(db, tenant_id, references, Priority::Requested)?
     };
 
     Ok(ChecksRequested {

@@ -1,6 +1,6 @@
 //! `orders.cancelled`: records that an order was cancelled in the ERP, and notifies the shop.
 //!
-//! This command has no route. The ERP poller submits it.
+//! This command has no route. The check of an order submits it.
 
 use ledger::{LedgerEvent, StateEvent};
 use model::body::{Body, Empty};

@@ -192,7 +192,7 @@ impl Target {
 
         // The relay does this for the messages that end there.
         let erp = connection::find(tx.db, &request.tenant_id, Destination::Erp)?;
-        let is_checked = erp.as_ref().is_some_and(connectors::reports_on_request);
+        let is_checked = erp.as_ref().is_some_and(connectors::reports_books);
         if is_checked && state != State::Waiting {
             queue::after_messages(tx.db, &request.tenant_id, &[&self.order.order_id], tx.now)?;
         }

@@ -59,8 +59,14 @@ pub fn capabilities(db: &mut Db, tenant_id: &TenantId) -> Result<Capabilities, D
         return Ok(Capabilities::default());
     };
 
+    Ok(capabilities_of(&erp))
+}
+
+/// What this ERP can do with an order after its export.
+#[must_use]
+pub fn capabilities_of(erp: &connection::Connection) -> Capabilities {
     let capabilities = driver(&erp.kind).map(|driver| driver.capabilities(&erp.options));
-    Ok(capabilities.unwrap_or_default())
+    capabilities.unwrap_or_default()
 }
 
 /// What the service books in a tenant's ERP. Nothing, if there is no ERP yet.
@@ -91,10 +97,10 @@ pub fn is_polled(erp: &connection::Connection) -> bool {
     driver(&erp.kind).is_some_and(|driver| driver.is_polled())
 }
 
-/// Whether this ERP lists no changes, but reports a sale when it is asked about that sale.
+/// Whether the sales of this ERP can be read, so that its orders can have checks.
 #[must_use]
-pub fn reports_on_request(erp: &connection::Connection) -> bool {
-    !is_polled(erp) && reports_books(erp)
+pub fn is_checked(erp: &connection::Connection) -> bool {
+    is_polled(erp) || reports_books(erp)
 }
 
 /// The connectors of all supported shop platforms.

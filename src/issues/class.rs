@@ -198,6 +198,7 @@ fn classify(code: IssueCode) -> IssueClass {
         C::InvoiceNotSent      => (ErpPoll, Permanent, Alert,         &[]),
         C::SettingMissing      => (ErpPoll, Temporary, Alert,         &[QuotesError]),
         C::PayoutStopped       => (ErpPoll, Permanent, RefundWarning, &[ExplainsDifference]),
+        C::CheckFailing        => (ErpPoll, Temporary, Alert,         &[QuotesError]),
         C::ParcelNotRecorded   => (ErpPoll, Temporary, Alert,         &[QuotesError]),
         C::ReportInvalid       => (ErpPoll, Temporary, Alert,         &[QuotesError]),
 

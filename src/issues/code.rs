@@ -142,6 +142,8 @@ text_enum! {
         ParcelNotRecorded = "parcel_not_recorded",
         /// The ERP's report of the sale breaks the contract, so nothing of it is used.
         ReportInvalid = "report_invalid",
+        /// The check of this order keeps failing, while those of other orders succeed.
+        CheckFailing = "check_failing",
         /// The shop's host removes the header that carries the API key.
         ApiKeyNotReceived = "api_key_not_received",
         /// The shop crashes on an order in its list of changes.

@@ -479,6 +479,12 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "Ask your administrator to have the ERP's report corrected as the details say. The \
              order is then checked again.",
         ),
+        C::CheckFailing => (
+            "The check of this order keeps failing, so the service misses its shipments and books \
+             nothing for it. Other orders are not affected.",
+            "Open its sale in the ERP, and ask your administrator to mend what the details say. \
+             The service tries again every 15 minutes.",
+        ),
         C::ParcelNotRecorded => (
             "The parcel {value} did not reach the shop.",
             "Enter the parcel and its tracking number in the shop by hand. Then choose Done.",

@@ -176,26 +176,6 @@ fn states_of_messages(
         .load(conn))?)
 }
 
-/// How many of an order's messages the ERP has accepted, apart from those that the cleaner has
-/// deleted.
-pub fn count_delivered(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    order_id: &OrderId,
-) -> Result<usize, DbError> {
-    let states: Vec<State> = on_db!(db, conn => outbox::table
-        .filter(outbox::tenant_id.eq(tenant_id))
-        .filter(outbox::order_id.eq(order_id))
-        .filter(outbox::kind.eq_any(MessageType::TEXTS))
-        .select(outbox::state)
-        .load(conn))?;
-
-    let delivered = states
-        .into_iter()
-        .filter(|state| *state == State::Delivered);
-    Ok(delivered.count())
-}
-
 /// Where an order's messages to the ERP stood when its sale was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErpBacklog {

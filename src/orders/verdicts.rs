@@ -71,7 +71,6 @@ pub fn of_order(
             verdict: Verdict::NotChecked,
             comparison: None,
             checked_at: None,
-            due_at: None,
             invoicing_waits_for: None,
         };
         return Ok((never_checked, checking));

@@ -94,6 +94,8 @@ pub struct Relay {
     policy: DeliveryPolicy,
     leasing: LeasePolicy,
     poll_interval: Duration,
+    /// Whether the last poll has found a due message, of any tenant.
+    do_messages_wait: Arc<AtomicBool>,
     /// Set at shutdown: nothing more is leased.
     is_stopping: AtomicBool,
     /// Set when shutdown cannot wait any longer: attempts in flight end at once.
@@ -130,6 +132,7 @@ impl Relay {
                 takes_over: true,
             },
             poll_interval: config.relay_interval,
+            do_messages_wait: Arc::default(),
             is_stopping: AtomicBool::new(false),
             is_aborted: watch::Sender::new(false),
         }
@@ -139,6 +142,12 @@ impl Relay {
     #[must_use]
     pub fn gateways(&self) -> Arc<Gateways> {
         Arc::clone(&self.destinations.gateways)
+    }
+
+    /// A flag that is set while messages of any tenant wait, so that less urgent work can make way.
+    #[must_use]
+    pub fn do_messages_wait(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.do_messages_wait)
     }
 
     /// Delivers messages until `stop` resolves, and then waits for the attempts in flight.
@@ -151,7 +160,7 @@ impl Relay {
         // Each queue with due messages is served on its own, so a slow destination delays no other.
         let stop = stop.map(|()| self.is_stopping.store(true, Ordering::Relaxed));
         let pause = async || self.pause().await;
-        let due = async || self.pool.run(due::queues).await;
+        let due = async || self.due_queues().await;
         let serve = async |queue: Queue| self.serve(&queue).await;
         let deliveries =
             background::keyed_until(stop, "relay", pause, due, Queue::to_string, serve);
@@ -172,6 +181,15 @@ impl Relay {
         // During a rolling deploy of a new secret, this process may have failed last, with the old
         // one.
         self.resume_misconfigured().await;
+    }
+
+    async fn due_queues(&self) -> Result<Vec<Queue>, DbError> {
+        let queues = self.pool.run(due::queues).await?;
+
+        let do_messages_wait = !queues.is_empty();
+        self.do_messages_wait
+            .store(do_messages_wait, Ordering::Relaxed);
+        Ok(queues)
     }
 
     /// Delivers the messages of one queue until none is due.

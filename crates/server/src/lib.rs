@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use actix_cors::Cors;
 use actix_web::web::{self, Data, ServiceConfig};
-use books::checks::ErpPoller;
+use books::checks::Checker;
 use inbox::Inbox;
 use notify::Notifier;
 use order_service::api::{self, AppState};
@@ -48,7 +48,7 @@ fn routes(service: &mut ServiceConfig, cors: Cors) {
 fn feature_loops(config: &Config, pools: &Pools, relay: &Relay) -> Vec<Task> {
     let service = Service::for_workers(config, pools);
     let inbox = Inbox::new(config, pools, service.clone());
-    let checks = ErpPoller::new(config, pools, service.clone()).with_gateways(relay.gateways());
+    let checks = Checker::new(config, pools, service.clone()).beside(relay);
     let stock_sync = StockSyncer::new(config, pools, service);
 
     vec![

@@ -1,4 +1,4 @@
-//! API keys of internal clients, such as the inbox and the ERP poller, which submit commands on
+//! API keys of internal clients, such as the inbox and the checks, which submit commands on
 //! behalf of a tenant. Nobody holds the secret, but `key list` shows the key, and revoking it stops
 //! that client.
 

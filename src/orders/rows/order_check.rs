@@ -15,7 +15,7 @@ use crate::{on_db, text_enum};
 
 pub mod queue;
 
-/// An order is checked daily for this long after its last change. The first pass goes back as far.
+/// An order gets routine checks for this long after its last change. The first pass goes back as far.
 pub const RECENT: Duration = Duration::from_hours(30 * 24);
 
 /// [`Check::invoicing_waits_for`] of an order that has an issue of its own about its invoicing.
@@ -44,8 +44,6 @@ pub struct Check {
     pub comparison: Option<Comparison>,
     /// When the ERP had these figures.
     pub checked_at: Option<Timestamp>,
-    /// When the sale is read again, even if the ERP reports no change.
-    pub due_at: Option<Timestamp>,
     /// What keeps the service from finishing the order's invoicing: [`STAFF`], or the subject of an
     /// [issue about the connection](crate::issues::of_connection).
     pub invoicing_waits_for: Option<String>,
@@ -57,10 +55,7 @@ struct Row {
     verdict: Verdict,
     comparison: Option<String>,
     checked_at: Option<Timestamp>,
-    due_at: Option<Timestamp>,
     invoicing_waits_for: Option<String>,
-    /// Only a postponed check sets this, and any result clears it.
-    failing_since: Option<Timestamp>,
 }
 
 impl Row {
@@ -68,32 +63,26 @@ impl Row {
         verdict: Verdict::NotChecked,
         comparison: None,
         checked_at: None,
-        due_at: None,
         invoicing_waits_for: None,
-        failing_since: None,
     };
 }
 
 /// The check of an order.
 pub fn of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Check, DbError> {
     let query = order_checks::table.find((tenant_id, order_id));
-    let found: Option<(Row, Option<Timestamp>)> = on_db!(db, conn => query
-        .select((Row::as_select(), order_checks::requested_at))
-        .first(conn)
-        .optional())?;
-    let (row, requested_at) = found.unwrap_or((Row::NOT_CHECKED, None));
+    let found = on_db!(db, conn => query.select(Row::as_select()).first(conn).optional())?;
+    let row = found.unwrap_or(Row::NOT_CHECKED);
 
     Ok(Check {
         verdict: row.verdict,
         comparison: row.comparison.as_deref().map(order::read).transpose()?,
         checked_at: row.checked_at,
-        // A check that the ERP has requested is due from then on.
-        due_at: requested_at.or(row.due_at),
         invoicing_waits_for: row.invoicing_waits_for,
     })
 }
 
-/// Stores the check of a locked order, and makes the numbers of its documents searchable.
+/// Stores the check of a locked order, and makes the numbers of its documents searchable. Its place
+/// in the [`queue`] stays as it is.
 pub fn save(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -108,9 +97,7 @@ pub fn save(
         verdict: check.verdict,
         comparison,
         checked_at: check.checked_at,
-        due_at: check.due_at,
         invoicing_waits_for: check.invoicing_waits_for.clone(),
-        failing_since: None,
     };
     on_db!(&mut *db, conn => diesel::insert_into(order_checks::table)
         .values((key(tenant_id, &order.order_id, order.created_at), &row))
@@ -153,38 +140,6 @@ pub fn invalidate(
         order_checks::due_at.eq(now),
     );
     on_db!(db, conn => diesel::update(order_checks::table.find((tenant_id, order_id))).set(values).execute(conn))?;
-    Ok(())
-}
-
-/// Makes the checks of these orders due, because their sales have changed in the ERP. An order
-/// keeps its verdict until it is checked, and a check that is due already keeps its place in the
-/// queue. A reference that belongs to no order is ignored.
-pub fn make_due(db: &mut Db, tenant_id: &TenantId, references: &[String]) -> Result<(), DbError> {
-    let now = db.now()?;
-    let first_check = Row {
-        due_at: Some(now),
-        ..Row::NOT_CHECKED
-    };
-
-    for reference in references {
-        let Some(order) = order::by_reference(db, tenant_id, reference)? else {
-            continue;
-        };
-
-        on_db!(&mut *db, conn => diesel::insert_into(order_checks::table)
-            .values((key(tenant_id, &order.order_id, order.created_at), &first_check))
-            .on_conflict_do_nothing()
-            .execute(conn))?;
-
-        let check = order_checks::table.find((tenant_id, &order.order_id));
-        let is_not_due = order_checks::due_at
-            .is_null()
-            .or(order_checks::due_at.gt(now));
-        on_db!(&mut *db, conn => diesel::update(check.filter(is_not_due))
-            .set(order_checks::due_at.eq(now))
-            .execute(conn))?;
-    }
-
     Ok(())
 }
 
@@ -232,13 +187,10 @@ pub fn schedule_unchecked(
         return Ok(None);
     };
     db.transaction(db::LOCK_WAIT, |db| {
-        let row = Row {
-            due_at: Some(db.now()?),
-            ..Row::NOT_CHECKED
-        };
+        let due = order_checks::due_at.eq(db.now()?);
         for (order_id, ordered_at) in &unchecked {
             on_db!(&mut *db, conn => diesel::insert_into(order_checks::table)
-                .values((key(tenant_id, order_id, *ordered_at), &row))
+                .values((key(tenant_id, order_id, *ordered_at), &Row::NOT_CHECKED, due))
                 .on_conflict_do_nothing()
                 .execute(conn))?;
         }

@@ -50,14 +50,13 @@ pub fn connect(db: &mut Db, wanted: &Connection) -> Result<usize, DbError> {
     // Another ERP has none of the sales that were compared, and each would count as missing.
     let before = connection::find(db, &wanted.tenant_id, Destination::Erp)?;
     let is_other_erp = before.is_some_and(|before| before.kind != wanted.kind);
-    if is_other_erp || !connectors::reports_books(wanted) {
+    if is_other_erp || !connectors::is_checked(wanted) {
         queue::forget_all(db, &wanted.tenant_id)?;
     }
 
     let in_doubt = replace(db, wanted)?;
 
-    // A polled ERP schedules these checks in its polls.
-    if connectors::reports_on_request(wanted) {
+    if connectors::reports_books(wanted) {
         schedule_first_checks(db, wanted)?;
     }
 

@@ -408,8 +408,7 @@ fn remember_confirmation(
     connection::save_confirmed(db, connection)
 }
 
-/// Makes the check of each order due whose message the ERP has accepted or rejected. An ERP that is
-/// polled needs none of that, because it lists the sale as changed.
+/// Makes the check of each order due whose message the ERP has accepted or rejected.
 fn make_checks_due(
     db: &mut Db,
     connection: &Connection,
@@ -428,7 +427,7 @@ fn make_checks_due(
         }
     }
 
-    if order_ids.is_empty() || !connectors::reports_on_request(connection) {
+    if order_ids.is_empty() || !connectors::reports_books(connection) {
         return Ok(());
     }
     queue::after_messages(db, &connection.tenant_id, &order_ids, now)

@@ -6,7 +6,7 @@ use std::process::Output;
 use std::rc::Rc;
 use std::time::Duration;
 
-use books::checks::ErpPoller;
+use books::checks::Checker;
 use order_service::commands::create_refund::CreateRefund;
 use order_service::commands::from_shop::FromShop;
 use order_service::commands::{Command, Service};
@@ -35,7 +35,7 @@ pub struct Tenant<'a> {
     world: &'a World,
     config: Config,
     /// It lasts like that of a running service, with its memory and its cache of master data.
-    poller: RefCell<Rc<ErpPoller>>,
+    poller: RefCell<Rc<Checker>>,
     pub shop: Caller,
     pub relay: ManualRelay,
     pub proxy: LossyProxy,
@@ -316,10 +316,10 @@ impl<'a> Tenant<'a> {
     }
 }
 
-fn poller(config: &Config) -> Rc<ErpPoller> {
+fn poller(config: &Config) -> Rc<Checker> {
     let pools = Pools::single(&config.database, Duration::from_secs(10)).expect("it opens");
     let service = Service::for_workers(config, &pools);
-    Rc::new(ErpPoller::new(config, &pools, service))
+    Rc::new(Checker::new(config, &pools, service))
 }
 
 /// SQL for our reference of the sale that has this name in Odoo.

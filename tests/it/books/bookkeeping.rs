@@ -20,7 +20,7 @@ use ledger::sale::{
 };
 use order_service::connections::connection::{self, Destination};
 use order_service::connections::shop::OrderKey;
-use order_service::db::{Db, Pool, Timestamp};
+use order_service::db::{Db, Pools, Timestamp};
 use order_service::idempotency::Retention;
 use order_service::issues;
 use order_service::outbox::State;
@@ -224,17 +224,19 @@ impl<'a> PaidOrder<'a> {
     /// Runs `erp reconcile` against an ERP that has this sale. Returns what it reports.
     async fn reconcile(&self, sale: &Sale, fix: bool) -> String {
         let config = relay_config(self.world.database(), &[]);
-        let pool = Pool::single(&config.database, Duration::from_secs(10));
-        let erp = Box::new(ErpWithSale(sale.clone()));
+        let pools = Pools::single(&config.database, Duration::from_secs(10)).expect("it opens");
+        let erp = connection::find(&mut self.load(None).0, TENANT, Destination::Erp);
+        let erp = erp.expect("the database works").expect("it has an ERP");
+        let gateway = Box::new(ErpWithSale(sale.clone()));
 
         let mut report = String::new();
-        let reconciler = Reconciler::new(pool, erp, TENANT, Timestamp::default(), 1);
-        let run = reconciler.run(fix, |event| {
+        let reconciler = Reconciler::new(&config, &pools, erp, gateway);
+        let run = reconciler.run(Timestamp::default(), fix, |event| {
             if let Event::Found(finding) = event {
                 report.push_str(&finding.detail);
             }
         });
-        run.await.expect("they can be compared");
+        Box::pin(run).await.expect("they can be compared");
         report
     }
 }
@@ -344,7 +346,8 @@ on_both_databases! {
 
         let (db, _) = &mut first.load(None);
         let due = |db: &mut Db| {
-            due_checks::due(db, TENANT, 10).expect("the database works").len()
+            let now = db.now().expect("it has a clock");
+            due_checks::next_batch(db, TENANT, now).expect("the database works").len()
         };
         assert_eq!(due(db), 0);
         let erp = connection::find(db, TENANT, Destination::Erp).expect("the database works");
@@ -396,6 +399,20 @@ on_both_databases! {
             assert_eq!(order.messages("payment.received"), ["delivered", "waiting"]);
             assert_eq!(order.messages("refund.created"), ["delivered", "waiting"]);
         }
+    }
+
+    async fn reconcile_warns_the_warehouse_and_resends_money_in_one_run(world: World) {
+        let order = PaidOrder::new(&world).await;
+        assert_eq!(order.check(&order.sale()), "agrees");
+        let shipment = json!({"externalShipmentId": "OUT/1", "items": [{"lineId": "1", "qty": 3}]});
+        order.record("/v1/shipments", shipment).await;
+
+        let mut restored = order.sale();
+        money(&mut restored).bookings.clear();
+        order.reconcile(&restored, true).await;
+
+        assert_eq!(order.messages("order.amended"), ["waiting"]);
+        assert_eq!(order.messages("payment.received"), ["delivered", "waiting"]);
     }
 
     async fn reconcile_resends_no_refund_whose_money_an_operator_has_accepted(world: World) {
@@ -744,7 +761,7 @@ on_either_database! {
             assert!(report.contains("Payments less refunds are 20.00 EUR in the shop"), "{report}");
             assert_eq!(world.count("outbox WHERE state = 'waiting'"), 0, "{report}");
         }
-        assert_eq!(world.count("order_checks WHERE verdict = 'not_checked'"), 1, "the poll is to raise the issues");
+        assert_eq!(world.count("order_checks WHERE verdict = 'differs'"), 1);
     }
 
     async fn the_desk_and_the_api_show_net_paid_and_what_is_not_booked_yet(world: World) {

@@ -7,7 +7,8 @@ use async_trait::async_trait;
 use books::reconcile::{Event, Finding, FindingKind, Reconciler, Summary};
 use connector::erp::{Gateway, Listed, Listing, MessageType, Outgoing, Verification};
 use connector::{Failure, Receipt};
-use order_service::db::{self, Pool};
+use order_service::connections::connection::{Connection, Destination};
+use order_service::db::{self, Pools};
 use serde_json::{Value, json};
 use support::database::Database;
 use support::erp::{FakeErp, Step};
@@ -25,7 +26,7 @@ use crate::issues::list;
 const WINDOW_IS_OVER: &[(&str, &str)] = &[("ORDERS_ERP_SETTLE", "0s")];
 
 /// Runs the program; returns its exit code, the lines of its report, and what it said besides.
-fn reconcile(database: &Database, more: &[&str]) -> (i32, Vec<String>, String) {
+pub(super) fn reconcile(database: &Database, more: &[&str]) -> (i32, Vec<String>, String) {
     let since = [
         "erp",
         "reconcile",
@@ -101,7 +102,9 @@ impl Gateway for ListingErp {
 /// Compares with an ERP that can list; returns what was told.
 async fn compare(world: &World, orders: Vec<Listed>, page: usize) -> (Summary, Vec<Finding>, u64) {
     let config = relay_config(world.database(), &[]);
-    let pool = Pool::single(&config.database, std::time::Duration::from_secs(10));
+    let timeout = std::time::Duration::from_secs(10);
+    let pools = Pools::single(&config.database, timeout).expect("it opens");
+    let connection = Connection::new(TENANT, Destination::Erp, "webhook");
     let erp = ListingErp {
         orders: Arc::new(Mutex::new(orders)),
         page,
@@ -110,13 +113,13 @@ async fn compare(world: &World, orders: Vec<Listed>, page: usize) -> (Summary, V
         .and_then(|day| day.and_hms_opt(0, 0, 0))
         .expect("a date");
     let (mut findings, mut compared, mut announced) = (Vec::new(), 0, 0);
-    let reconciler = Reconciler::new(pool, Box::new(erp), TENANT, since, 4);
-    let summary = reconciler.run(false, |event| match event {
+    let reconciler = Reconciler::new(&config, &pools, connection, Box::new(erp));
+    let summary = reconciler.run(since, false, |event| match event {
         Event::Orders(count) => announced = count.unsigned_abs(),
         Event::Compared(count) => compared += count,
         Event::Found(finding) => findings.push(finding),
     });
-    let summary = summary
+    let summary = Box::pin(summary)
         .await
         .unwrap_or_else(|trouble| panic!("they can be compared: {trouble}"));
     assert_eq!(
@@ -133,7 +136,6 @@ fn listed(number: usize) -> Listed {
         erp_reference: Some(format!("SO-{number}")),
         currency: Some("EUR".to_owned()),
         total: Some("10.00".parse().expect("a decimal")),
-        lines: Some(1),
         cancelled: false,
     }
 }
@@ -287,7 +289,7 @@ on_either_database! {
         };
         for outcome in ["resend", "hold"] {
             connect(&world, TENANT, &erp, outcome);
-            troubled("this ERP can neither list its orders nor look one up");
+            troubled("this ERP neither reports its sales nor looks an order up");
         }
         connect_sandbox(&world, TENANT);
         troubled("the sandbox keeps its orders in the memory of the server");
@@ -337,10 +339,7 @@ on_either_database! {
 
         let mut orders: Vec<Listed> = (1..=1002).map(listed).collect();
         orders[4].total = Some("10.02".parse().expect("a decimal"));
-        orders[499].cancelled = true;
-        // One line more may be for the rounding.
-        orders[998].lines = Some(2);
-        orders[999].lines = Some(3);
+        orders[499].currency = Some("CZK".to_owned());
         orders[1001].cancelled = true;
         // One is lost, and one stands in the list twice, as happens when a list changes while it is
         // read.
@@ -348,15 +347,14 @@ on_either_database! {
         let (summary, findings, _) = compare(&world, orders, 90).await;
         let told: Vec<(FindingKind, &str, &str)> = findings.iter().map(|found| (found.kind, found.reference.as_str(), found.detail.as_str())).collect();
         assert_eq!(told, [
-            (FindingKind::Different, "web/5", "total 10 here, 10.02 there"),
-            (FindingKind::Different, "web/500", "confirmed here, cancelled at the ERP"),
-            (FindingKind::Different, "web/1000", "1 lines here, 3 there"),
             (FindingKind::Extra, "web/1001", "not known here"),
             (FindingKind::Extra, "web/1002", "not known here; cancelled at the ERP"),
+            (FindingKind::Different, "web/5", "total 10 here, 10.02 there"),
+            (FindingKind::Different, "web/500", "currency EUR here, CZK there"),
             (FindingKind::Missing, "web/701", "confirmed here, and the ERP has none; there is no export that could be repeated"),
         ]);
-        assert_eq!((summary.compared, summary.missing, summary.extra, summary.different), (1001, 1, Some(2), 3));
-        assert_eq!(findings[5].order_id.as_deref(), Some("ord_701"));
+        assert_eq!((summary.compared, summary.missing, summary.extra, summary.different), (1001, 1, Some(2), 2));
+        assert_eq!(findings[4].order_id.as_deref(), Some("ord_701"));
     }
 
     async fn an_order_of_another_tenant_is_not_known(world: World) {

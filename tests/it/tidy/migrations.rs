@@ -10,6 +10,10 @@ use support::database::{Database, Dialect};
 /// Looked up before anybody knows the tenant.
 const WITHOUT_TENANT: [&str; 3] = ["api_keys", "desk_sessions", "shops"];
 
+/// The one index whose purpose is to find tenants: those with a due check. It enforces nothing, so
+/// each shard can have its own.
+const ACROSS_TENANTS: &str = "CREATE INDEX order_checks_of_all_tenants ";
+
 /// What a distributed database does not have, or what would tie an identity to one server.
 const FORBIDDEN: [&str; 9] = [
     "TRIGGER",
@@ -74,7 +78,8 @@ fn violations(name: &str, text: &str) -> Vec<String> {
         }
         let is_index =
             statement.starts_with("CREATE INDEX") || statement.starts_with("CREATE UNIQUE INDEX");
-        if is_index && has_tenant && !statement.contains(" (tenant_id") {
+        let may_lack_tenant = !has_tenant || statement.starts_with(ACROSS_TENANTS);
+        if is_index && !may_lack_tenant && !statement.contains(" (tenant_id") {
             violations.push((*statement).to_owned());
         }
     }

@@ -129,7 +129,6 @@ pub fn check(world: &World, order_id: &str, invoice: &str, total: &str) {
         verdict,
         comparison: Some(comparison),
         checked_at: db.now().ok(),
-        due_at: None,
         invoicing_waits_for: None,
     };
     order_check::save(db, TENANT, &row, &check).expect("the database works");

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use books::checks::ErpPoller;
+use books::checks::Checker;
 use order_service::access::api_key::internal;
 use order_service::commands::{Command, CommandRequest, Service};
 use order_service::config::{Config, Secrets};
@@ -164,7 +164,7 @@ pub async fn poll_erps_on(database: &Database, config: &Config) {
     database.execute("UPDATE connections SET next_poll_at = NULL");
     let pools =
         Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens");
-    ErpPoller::new(config, &pools, Service::for_workers(config, &pools))
+    Checker::new(config, &pools, Service::for_workers(config, &pools))
         .run_once()
         .await
         .expect("the database of the test works");

@@ -1,6 +1,6 @@
 //! The cheap half of a poll: a list of what has changed in an ERP.
 //!
-//! The list says which sales are worth reading, and nothing about their content. The poll then
+//! The list says which sales are worth reading, and nothing about their content. A check then
 //! reads each of them with [`Gateway::sales`](super::Gateway::sales).
 
 use std::collections::HashSet;
@@ -60,12 +60,12 @@ pub struct Mark {
     pub record: String,
 }
 
-/// What a change is about.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// What a change is about. Of several changes of one sale, the last in this list counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Concerns {
-    /// Goods have moved, or the sale's status has changed. The poll reads the sale at once.
-    Goods,
     /// Only figures have changed, such as an invoice or a payment. In a burst, the sale waits for
     /// its turn.
     Books,
+    /// Goods have moved, or the sale's status has changed. The sale is read before all others.
+    Goods,
 }

@@ -27,8 +27,6 @@ pub struct Listed {
     pub currency: Option<String>,
     /// The total, including tax.
     pub total: Option<Decimal>,
-    /// The number of its lines.
-    pub lines: Option<usize>,
     /// Whether it is cancelled in the ERP.
     pub cancelled: bool,
 }

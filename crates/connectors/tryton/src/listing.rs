@@ -65,9 +65,6 @@ fn listed(sale: &Json, cancelled: bool) -> Option<Listed> {
             .and_then(Json::as_text)
             .map(str::to_owned),
         total: value::decimal(sale, &["total_amount"]),
-        lines: value::at(sale, &["lines"])
-            .and_then(Json::as_array)
-            .map(<[Json]>::len),
         cancelled,
     })
 }

@@ -25,7 +25,8 @@ use order_service::orders::decision;
 use order_service::orders::lifecycle::Sender;
 use order_service::orders::money_issues::{self, format_money};
 use order_service::orders::rows::order::OrderRow;
-use order_service::orders::rows::{payment, refund, shipment};
+use order_service::orders::rows::payment::PaymentRow;
+use order_service::orders::rows::{refund, shipment};
 use order_service::outbox::{Kind, State};
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
@@ -64,14 +65,14 @@ pub struct RecordedRefund {
 }
 
 impl RecordingTimes {
-    /// Loads when the order and its refunds were recorded.
+    /// Loads when the order and its refunds were recorded. `payments` are those of the order.
     pub fn load(
         db: &mut Db,
         tenant_id: &TenantId,
         order: &OrderRow,
+        payments: &[PaymentRow],
     ) -> Result<RecordingTimes, DbError> {
         let shipped_at = RecordingTimes::shipped_at(db, tenant_id, order)?;
-        let payments = payment::of_order(db, tenant_id, &order.order_id)?;
         let first_payment = payments.iter().min_by_key(|payment| payment.created_at);
         let paid_at = first_payment.map(|payment| payment.created_at);
 

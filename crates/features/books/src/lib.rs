@@ -2,7 +2,7 @@
 //!
 //! [`checks`] reads the sales and records their shipments. After each comparison, [`differences`]
 //! raises the issues with their [`advice`], and [`bookkeeping`] asks the ERP to book what is
-//! missing. [`reconcile`] goes through all orders of a period on an operator's command.
+//! missing. [`reconcile`] has all orders of a period checked on an operator's command.
 
 pub mod advice;
 pub mod bookkeeping;

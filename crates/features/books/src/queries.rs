@@ -1,5 +1,4 @@
-//! The queries of the checks: when an ERP is asked next, and which orders are due.
+//! The queries of the checks: which ERP gets a round, and which orders are due.
 
 pub mod due_checks;
 pub mod poll;
-pub mod rounds;

@@ -1,44 +1,45 @@
-//! Reconciliation: compares our orders with the ERP's by reference, and reports those that are
-//! missing, extra or different.
+//! `erp reconcile`: goes through all orders of a period, and reports those that the ERP lacks or that
+//! differ, and the sales that only the ERP has.
 //!
-//! If the ERP can list its orders, the list is read first, and each order that it lacks is
-//! confirmed by a lookup. Otherwise every order is looked up, and extra orders cannot be detected.
-//! If it reports its books, these are compared, and only an order without a sale is looked up.
+//! It makes each order's check due, and has [the checks' worker](crate::checks) perform it in this
+//! process. So it needs no running service, and finds exactly what the service would. An ERP whose
+//! sales cannot be read is only asked whether it has each order.
 //!
-//! Orders are read in small pages. No transaction is open during a request to the ERP, and each fix
-//! is a transaction of its own.
+//! No transaction is open during a request to the ERP, and each fix is a transaction of its own.
 
-use std::collections::HashSet;
+use std::collections::BTreeMap;
 
+use connector::Failure;
 use connector::erp::{Gateway, Listed, Listing, MessageType, Outgoing, Verification};
-use connector::{Failure, Receipt};
-use futures_util::future::join_all;
-use order_service::db::{self, DbError, Pool};
+use model::json::Json;
+use order_service::commands::Service;
+use order_service::config::Config;
+use order_service::connections::connection::Connection;
+use order_service::connections::connectors;
+use order_service::db::{Db, DbError, Pools, Timestamp};
 use order_service::id::{OrderId, TenantId};
-use order_service::orders::rows::order::Status;
-use order_service::orders::rows::order_check;
-use order_service::orders::stored_ledger;
+use order_service::orders::rows::order::{self, Status};
+use order_service::orders::rows::order_check::queue::{self, Priority};
 
-mod books;
+use crate::checks::throttle::Lane;
+use crate::checks::worker::{Outcome, Worker};
+use crate::queries::due_checks::{self, DueCheck};
+
 mod compare;
-mod local;
 mod lost_money;
+mod period;
 pub mod reexport;
 
-use books::ComparedSale;
 use compare::Comparison;
-use local::{Order, Position};
 use lost_money::LostMoney;
-use reexport::{ExportState, ReexportRequest};
+use period::{Order, Period};
+use reexport::ReexportRequest;
 
 /// The client id of a fix in the audit log.
 pub const CLIENT_ID: &str = "reconcile";
 
-/// How many of our orders are read per query. Each document takes up to 16 KiB.
-const PAGE: i64 = 100;
-
-/// The run stops after this many consecutive failed lookups. The ERP is probably down, and each
-/// lookup may take its full timeout.
+/// The run stops when this many orders in a row could not be compared. The ERP is probably down, and
+/// each request may take its full timeout.
 const MAX_CONSECUTIVE_FAILURES: u32 = 100;
 
 model::token_enum! {
@@ -50,7 +51,7 @@ model::token_enum! {
         Extra = "extra",
         /// Both have the order, with different data.
         Different = "different",
-        /// Unknown, because the lookup failed.
+        /// Unknown, because the ERP could not be asked, or has not answered the question.
         NotCompared = "not_compared",
     }
 }
@@ -86,9 +87,9 @@ pub enum Event {
 pub struct Summary {
     /// Our orders that were compared.
     pub compared: u64,
-    /// Our orders that were not compared, because their lookup failed.
+    /// Our orders that were not compared, because the ERP has not said what it has.
     pub not_compared: u64,
-    /// Compared orders whose first export is still pending. They are not differences.
+    /// Compared orders with a message that is still on its way. They are not differences.
     pub pending: u64,
     /// Orders that the ERP lacks.
     pub missing: u64,
@@ -101,6 +102,20 @@ pub struct Summary {
 }
 
 impl Summary {
+    fn count(&mut self, comparison: &Comparison) {
+        match comparison {
+            Comparison::Failed(_) => {
+                self.not_compared += 1;
+                return;
+            }
+            Comparison::Equal => {}
+            Comparison::Pending => self.pending += 1,
+            Comparison::Missing(_) => self.missing += 1,
+            Comparison::Different(..) => self.different += 1,
+        }
+        self.compared += 1;
+    }
+
     /// Whether the compared orders showed no difference.
     #[must_use]
     pub fn is_equal(&self) -> bool {
@@ -111,14 +126,15 @@ impl Summary {
 /// Why a run was aborted.
 #[derive(Debug, thiserror::Error)]
 pub enum ReconcileError {
-    /// The ERP supports neither listing nor lookup.
+    /// The connection offers no way to ask about an order.
     #[error(
-        "this ERP can neither list its orders nor look one up, so there is nothing to compare with"
+        "this ERP neither reports its sales nor looks an order up, so there is nothing to compare with; \
+         see --reports-sales and --unknown-outcome of 'erp set'"
     )]
     NothingToCompare,
-    /// Listing failed, or too many lookups did.
+    /// The ERP's list has failed, or too many requests about single orders have.
     #[error("the comparison stopped: {0}")]
-    Erp(#[from] Failure),
+    Erp(String),
     /// A database error.
     #[error("the comparison stopped: {0}")]
     Database(#[from] DbError),
@@ -127,389 +143,312 @@ pub enum ReconcileError {
 /// Reconciles the orders of one tenant.
 #[allow(
     missing_debug_implementations,
-    reason = "the pool and the gateway have no Debug"
+    reason = "the pools and the gateway have no Debug"
 )]
 pub struct Reconciler {
-    pool: Pool,
+    lane: Lane,
+    erp: Connection,
     gateway: Box<dyn Gateway>,
-    tenant_id: TenantId,
-    /// Only orders created at or after this time are compared.
-    since: db::Timestamp,
-    /// The maximum number of concurrent lookups.
-    parallel: usize,
     trace_id: String,
 }
 
 impl Reconciler {
-    /// Creates a reconciler for the orders that `tenant_id` has created since `since`. It sends
-    /// `gateway` up to `parallel` concurrent lookups.
+    /// A reconciler for the tenant of the connection `erp`, which `gateway` leads to.
     #[must_use]
     pub fn new(
-        pool: Pool,
+        config: &Config,
+        pools: &Pools,
+        erp: Connection,
         gateway: Box<dyn Gateway>,
-        tenant_id: &TenantId,
-        since: db::Timestamp,
-        parallel: u32,
     ) -> Reconciler {
-        let trace_id = uuid::Uuid::new_v4().simple().to_string();
-        let parallel = usize::try_from(parallel).unwrap_or(usize::MAX).max(1);
         Reconciler {
-            pool,
+            lane: Lane::new(pools, Service::for_workers(config, pools)),
+            erp,
             gateway,
-            tenant_id: tenant_id.clone(),
-            since,
-            parallel,
-            trace_id,
+            trace_id: uuid::Uuid::new_v4().simple().to_string(),
         }
     }
 
-    /// Compares the orders, and passes progress and findings to `on_event`. With `fix`, the
-    /// orders, payments and refunds that the ERP has lost are queued again. Fixing is idempotent.
+    /// Compares the orders that were created from `since` on, and passes progress and findings to
+    /// `on_event`. With `fix`, the orders, payments and refunds that the ERP has lost are queued
+    /// again. Fixing is idempotent.
     ///
     /// # Errors
-    /// A [`ReconcileError`]. Findings reported before it are valid, and queued re-exports stay
-    /// queued.
+    /// A [`ReconcileError`]. Findings reported before it are valid, and what is queued stays queued.
     pub async fn run(
         &self,
+        since: Timestamp,
         fix: bool,
         mut on_event: impl FnMut(Event),
     ) -> Result<Summary, ReconcileError> {
-        let mut summary = Summary::default();
-        // Orders created during the run are excluded, or it might never end.
-        let until = self.with_db(|db, _, _| db.now()).await?;
-        on_event(Event::Orders(
-            self.with_db(move |db, tenant, since| local::count(db, tenant, since, until))
-                .await?,
-        ));
-        let listed = self
-            .compare_listed(fix, &mut summary, &mut on_event)
-            .await?;
-        if listed.is_none() && !self.can_look_up() {
+        if !connectors::is_checked(&self.erp) && !self.can_look_up() {
             return Err(ReconcileError::NothingToCompare);
         }
-        let mut after = None::<Position>;
+
+        // Orders created during the run are excluded, or it might never end.
+        let until = self.lane.read(Db::now).await?;
+        let period = Period { since, until };
+        let count = self.with_db(move |db, tenant_id| period.count(db, tenant_id));
+        on_event(Event::Orders(count.await?));
+
+        let mut summary = Summary::default();
+        let listed = self.list(since).await?;
+        if let Some(listed) = &listed {
+            summary.extra = Some(self.report_extra(listed, &mut on_event).await?);
+        }
+        let listed = listed.unwrap_or_default();
+
+        let mut after = None;
         let mut consecutive_failures = 0;
         loop {
-            let from = after.clone();
-            let page = self.with_db(move |db, tenant, since| {
-                local::page(db, tenant, since, until, from.as_ref(), PAGE)
-            });
-            let page = page.await?;
-            let Some(last) = page.last() else {
+            let page = self.with_db(move |db, tenant_id| period.page(db, tenant_id, after));
+            let orders = page.await?;
+            let Some(last) = orders.last() else {
                 return Ok(summary);
             };
-            after = Some(last.position.clone());
-            let sales = Box::pin(self.compare_books(&page)).await?;
-            for orders in page.chunks(self.parallel) {
-                let results = join_all(orders.iter().map(|order| {
-                    self.compare_order(order, listed.as_ref(), sales.get(&order.reference))
-                }))
-                .await;
-                for (order, comparison) in orders.iter().zip(results) {
-                    match comparison {
-                        Ok(result) => {
-                            self.report(order, result, fix, &mut summary, &mut on_event)
-                                .await?;
-                            summary.compared += 1;
-                            consecutive_failures = 0;
-                        }
-                        Err(failure) if consecutive_failures == MAX_CONSECUTIVE_FAILURES => {
-                            return Err(failure.into());
-                        }
-                        Err(failure) => {
-                            on_event(Event::Found(not_compared(order, &failure)));
-                            summary.not_compared += 1;
-                            consecutive_failures += 1;
-                        }
+            after = Some(last.position());
+
+            let mut outcomes = Box::pin(self.check(&orders)).await?;
+            for order in &orders {
+                let outcome = outcomes.remove(&order.row.order_id);
+                let listed = listed.get(&order.row.reference);
+                let comparison = self.compare(order, outcome, listed).await?;
+
+                consecutive_failures = match &comparison {
+                    Comparison::Failed(why) if consecutive_failures == MAX_CONSECUTIVE_FAILURES => {
+                        return Err(ReconcileError::Erp(why.clone()));
                     }
-                    on_event(Event::Compared(1));
+                    Comparison::Failed(_) => consecutive_failures + 1,
+                    _ => 0,
+                };
+
+                if let Some(finding) = self.report(order, comparison, fix, &mut summary).await? {
+                    on_event(Event::Found(finding));
                 }
+                on_event(Event::Compared(1));
             }
         }
     }
 
-    /// Whether the ERP can look up a single order.
+    /// Whether "not found" in a lookup means that the ERP lacks the order.
     fn can_look_up(&self) -> bool {
-        match self.gateway.verification(MessageType::OrderCreated) {
-            Verification::LookupThenSend | Verification::LookupAndWait => true,
-            Verification::LookupIfListed
-            | Verification::Resend
-            | Verification::ResendState
-            | Verification::Manual => false,
-        }
+        matches!(
+            self.gateway.verification(MessageType::OrderCreated),
+            Verification::LookupThenSend | Verification::LookupAndWait
+        )
     }
 
-    /// Runs `work` on a pooled connection, with the tenant id and `since`.
-    async fn with_db<T: Send + 'static>(
+    /// The ERP's sales by their references, or `None` if the ERP cannot list them.
+    async fn list(
         &self,
-        work: impl FnOnce(&mut db::Db, &TenantId, db::Timestamp) -> Result<T, DbError> + Send + 'static,
-    ) -> Result<T, DbError> {
-        let tenant_id = self.tenant_id.clone();
-        let since = self.since;
-        self.pool.run(move |db| work(db, &tenant_id, since)).await
-    }
-
-    /// Compares the ERP's list with our orders. Returns the listed references, or `None` if the ERP
-    /// cannot list.
-    async fn compare_listed(
-        &self,
-        fix: bool,
-        summary: &mut Summary,
-        on_event: &mut impl FnMut(Event),
-    ) -> Result<Option<HashSet<String>>, ReconcileError> {
-        let mut references = HashSet::new();
+        since: Timestamp,
+    ) -> Result<Option<BTreeMap<String, Listed>>, ReconcileError> {
+        let mut sales = BTreeMap::new();
         let mut after = None::<String>;
+
         loop {
-            let (orders, next) = match self.gateway.list(self.since, after.as_deref()).await? {
-                Listing::CannotList => return Ok(None),
-                Listing::Page { orders, next } => (orders, next),
+            let listing = self.gateway.list(since, after.as_deref()).await;
+            let listing = listing.map_err(|failure| ReconcileError::Erp(failure.to_string()))?;
+            let Listing::Page { orders, next } = listing else {
+                return Ok(None);
             };
-            summary.extra = summary.extra.or(Some(0));
-            let page_references: Vec<String> = orders
-                .iter()
-                .map(|listed| listed.reference.clone())
-                .collect();
-            let known = self
-                .with_db(move |db, tenant, _| local::of_references(db, tenant, &page_references))
-                .await?;
-            for listed in orders {
-                // An order may appear twice if the ERP's data changes between pages.
-                if !references.insert(listed.reference.clone()) {
-                    continue;
-                }
-                match known
-                    .iter()
-                    .find(|order| order.reference == listed.reference)
-                {
-                    None => {
-                        summary.extra = summary.extra.map(|extra| extra + 1);
-                        on_event(Event::Found(extra(listed)));
-                    }
-                    Some(order) => {
-                        if let Comparison::Different(detail) = compare::listed(order, &listed) {
-                            let result = OrderResult {
-                                comparison: Comparison::Different(detail),
-                                erp_reference: listed.erp_reference,
-                                lost_money: None,
-                            };
-                            self.report(order, result, fix, summary, on_event).await?;
-                        }
-                    }
-                }
-            }
+
+            sales.extend(orders.into_iter().map(|one| (one.reference.clone(), one)));
             if next.is_none() {
-                return Ok(Some(references));
+                return Ok(Some(sales));
             }
             after = next;
         }
     }
 
-    /// Compares one of our orders, with a lookup if the ERP's list did not contain it.
-    async fn compare_order(
+    /// Reports the sales that belong to no order, and returns their number.
+    async fn report_extra(
         &self,
-        order: &Order,
-        listed: Option<&HashSet<String>>,
-        sale: Option<&ComparedSale>,
-    ) -> Result<OrderResult, Failure> {
-        let of = |comparison| {
-            Ok(OrderResult {
-                comparison,
-                erp_reference: order.erp_reference.clone(),
-                lost_money: sale.and_then(|sale| sale.lost_money.clone()).map(Box::new),
-            })
-        };
-        if let Some(sale) = sale {
-            return of(compare::with_books(order, sale));
-        }
-        if listed.is_some_and(|listed| listed.contains(&order.reference)) {
-            return of(if compare::is_export_pending(order) {
-                Comparison::Pending
-            } else {
-                Comparison::Equal
-            });
-        }
-        let may_be_in_erp = compare::is_expected_in_erp(order)
-            || (listed.is_none() && order.status == Status::Rejected);
-        if !may_be_in_erp || compare::is_export_pending(order) || !self.can_look_up() {
-            return of(compare::absent(order));
-        }
-        match self.gateway.find(&self.lookup_message(order).await?).await {
-            Ok(None) => of(compare::absent(order)),
-            Ok(Some(Receipt { erp_reference, .. })) => Ok(OrderResult {
-                comparison: compare::found(order, erp_reference.as_deref()),
-                erp_reference,
-                lost_money: None,
-            }),
-            // The order is being cancelled, so conflicting data no longer matters.
-            Err(Failure::Conflict(_)) if order.status == Status::Cancelling => {
-                of(Comparison::Equal)
+        listed: &BTreeMap<String, Listed>,
+        on_event: &mut impl FnMut(Event),
+    ) -> Result<u64, DbError> {
+        let mut count = 0;
+
+        for sale in listed.values() {
+            let reference = sale.reference.clone();
+            let found = self.with_db(move |db, tenant| order::by_reference(db, tenant, &reference));
+            if found.await?.is_some() {
+                continue;
             }
-            Err(Failure::Conflict(detail)) => of(Comparison::Different(detail)),
-            Err(failure) => Err(failure),
+
+            let detail = if sale.cancelled {
+                "not known here; cancelled at the ERP"
+            } else {
+                "not known here"
+            };
+            count += 1;
+            on_event(Event::Found(Finding {
+                kind: FindingKind::Extra,
+                reference: sale.reference.clone(),
+                order_id: None,
+                erp_reference: sale.erp_reference.clone(),
+                detail: detail.to_owned(),
+            }));
         }
+
+        Ok(count)
     }
 
-    /// The message to look an order up with: its last export, or a placeholder if that has expired.
-    async fn lookup_message(&self, order: &Order) -> Result<Outgoing, Failure> {
-        let order_id = order.position.order_id.clone();
-        let reference = order.reference.clone();
-        let read = self
-            .with_db(move |db, tenant, _| {
-                let ledger = stored_ledger::load_if_changed(db, tenant, &order_id)?.map(Box::new);
-                Ok((
-                    local::latest_export(db, tenant, &order_id)?,
-                    ledger,
-                    db.now()?,
-                ))
+    /// Makes the checks of these orders due, and performs them. An order has no outcome if it is still
+    /// on its way, or if the ERP's sales cannot be read.
+    async fn check(&self, orders: &[Order]) -> Result<BTreeMap<OrderId, Outcome>, DbError> {
+        let mut outcomes = BTreeMap::new();
+        if !connectors::is_checked(&self.erp) {
+            return Ok(outcomes);
+        }
+
+        let exported = orders.iter().filter(|order| !order.is_on_its_way());
+        let rows: Vec<_> = exported.map(|order| order.row.clone()).collect();
+        let batch: Vec<DueCheck> = self
+            .with_db(move |db, tenant_id| {
+                let references: Vec<_> = rows.iter().map(|row| row.reference.clone()).collect();
+                queue::make_due(db, tenant_id, &references, Priority::Routine)?;
+                rows.iter()
+                    .map(|row| due_checks::of_order(db, tenant_id, row))
+                    .collect()
             })
-            .await;
-        let (export, ledger, now) =
-            read.map_err(|error| Failure::NotDelivered(error.to_string()))?;
-        let (message_id, payload) =
-            export.unwrap_or_else(|| local::placeholder(&order.position.order_id, &reference));
-        Ok(Outgoing {
-            ledger,
-            ..Outgoing::new(&message_id, &payload, 1, now)?
+            .await?;
+
+        let mut worker = Worker {
+            lane: &self.lane,
+            erp: &self.erp,
+            gateway: &*self.gateway,
+            last_success: None,
+        };
+        let page = worker.read_page(&batch).await?;
+        for due in batch {
+            let outcome = worker.check(&due, page.as_ref()).await?;
+            outcomes.insert(due.order_id, outcome);
+        }
+
+        Ok(outcomes)
+    }
+
+    /// Interprets the outcome of an order's check. If that says nothing, the order is looked up.
+    async fn compare(
+        &self,
+        order: &Order,
+        outcome: Option<Outcome>,
+        listed: Option<&Listed>,
+    ) -> Result<Comparison, DbError> {
+        if order.is_on_its_way() {
+            return Ok(Comparison::Pending);
+        }
+
+        Ok(match outcome {
+            Some(Outcome::Read(findings)) => compare::checked(order, &findings, listed),
+            Some(Outcome::Failed(failure)) => Comparison::Failed(failure.detail),
+            Some(Outcome::Invalid(detail)) => {
+                Comparison::different(format!("The ERP's report cannot be used: {detail}"))
+            }
+            Some(Outcome::NotReported) | None => self.look_up(order, listed).await?,
         })
     }
 
-    /// Counts the result and reports a difference. With `fix`, it also resends what is lost.
+    async fn look_up(&self, order: &Order, listed: Option<&Listed>) -> Result<Comparison, DbError> {
+        // A lookup does not say whether a sale is cancelled.
+        if order.row.status == Status::Cancelled {
+            return Ok(Comparison::Equal);
+        }
+        if !self.can_look_up() {
+            let why = "the ERP neither describes the sale, nor says that it has none";
+            return Ok(Comparison::Failed(why.to_owned()));
+        }
+
+        // A lookup is about a message. This one is never sent.
+        let export = Json::object([
+            ("type", MessageType::OrderCreated.as_str().into()),
+            ("reference", order.row.reference.as_str().into()),
+        ]);
+        let message_id = format!("msg_{}", uuid::Uuid::now_v7().simple());
+        let now = self.lane.read(Db::now).await?;
+        let find = async {
+            let message = Outgoing::new(&message_id, &export.to_string(), 1, now)?;
+            self.gateway.find(&message).await
+        };
+
+        let found: Result<_, Failure> = find.await;
+        Ok(match found {
+            Ok(Some(receipt)) => compare::found(order, receipt.erp_reference.as_deref(), listed),
+            Ok(None) => compare::absent(order.row.status, &order.export),
+            Err(failure) => Comparison::Failed(failure.to_string()),
+        })
+    }
+
+    /// Counts an order, and returns what is wrong with it. With `fix`, it also resends what is lost.
     async fn report(
         &self,
         order: &Order,
-        OrderResult {
-            comparison,
-            erp_reference,
-            lost_money,
-        }: OrderResult,
+        comparison: Comparison,
         fix: bool,
         summary: &mut Summary,
-        on_event: &mut impl FnMut(Event),
-    ) -> Result<(), DbError> {
-        let (kind, mut detail) = match comparison {
-            Comparison::Equal => return Ok(()),
-            Comparison::Pending => {
-                summary.pending += 1;
-                return Ok(());
-            }
-            Comparison::Missing(detail) => {
-                summary.missing += 1;
+    ) -> Result<Option<Finding>, DbError> {
+        summary.count(&comparison);
+
+        let (kind, detail) = match comparison {
+            Comparison::Equal | Comparison::Pending => return Ok(None),
+            Comparison::Failed(detail) => (FindingKind::NotCompared, detail),
+            Comparison::Missing(mut detail) => {
+                if fix && self.reexport(order).await? {
+                    summary.queued += 1;
+                    detail.push_str("; queued for re-export");
+                }
                 (FindingKind::Missing, detail)
             }
-            Comparison::Different(detail) => {
-                summary.different += 1;
+            Comparison::Different(mut detail, lost_money) => {
+                if fix && self.resend(lost_money).await? {
+                    summary.queued += 1;
+                    detail.push_str(" The lost money is queued again, so book nothing by hand.");
+                }
                 (FindingKind::Different, detail)
             }
         };
 
-        if fix && self.reexport(order, kind).await? {
-            summary.queued += 1;
-            detail.push_str("; queued for re-export");
-        }
-        if fix && kind == FindingKind::Different && self.mend(order, lost_money).await? {
-            summary.queued += 1;
-            detail.push_str(" The lost money is queued again, so book nothing by hand.");
-        }
-
-        let reference = order.reference.clone();
-        let order_id = Some(order.position.order_id.clone());
-        on_event(Event::Found(Finding {
+        Ok(Some(Finding {
             kind,
-            reference,
-            order_id,
-            erp_reference,
+            reference: order.row.reference.clone(),
+            order_id: Some(order.row.order_id.clone()),
+            erp_reference: order.row.erp_reference.clone(),
             detail,
-        }));
-        Ok(())
+        }))
     }
 
-    /// Resends the lost money of an order that differs, and returns whether any was queued.
-    ///
-    /// Also makes the order's check due. A restored ERP reports no change, so the poll would raise
-    /// the order's issues, and warn the warehouse, only in its daily pass.
-    async fn mend(
-        &self,
-        order: &Order,
-        lost_money: Option<Box<LostMoney>>,
-    ) -> Result<bool, DbError> {
-        let order_id = order.position.order_id.clone();
-        let trace_id = self.trace_id.clone();
+    /// Returns whether the order was queued. Only a confirmed order whose export was delivered is.
+    async fn reexport(&self, order: &Order) -> Result<bool, DbError> {
+        let (order_id, trace_id) = (order.row.order_id.clone(), self.trace_id.clone());
 
-        self.with_db(move |db, tenant, _| {
-            db.transaction(db::LOCK_WAIT, |db| {
-                let now = db.now()?;
-                order_check::invalidate(db, tenant, &order_id, now)
-            })?;
-
-            match lost_money {
-                Some(lost_money) => lost_money.resend(db, tenant, &trace_id),
-                None => Ok(false),
-            }
-        })
-        .await
-    }
-
-    /// Queues a re-export if the order was delivered and is now missing. Any other difference needs
-    /// an operator. Returns whether it was queued.
-    async fn reexport(&self, order: &Order, kind: FindingKind) -> Result<bool, DbError> {
-        match (&order.export, kind) {
-            (ExportState::Delivered(_), FindingKind::Missing) => {}
-            (
-                ExportState::Delivered(_)
-                | ExportState::Pending
-                | ExportState::Unresolved
-                | ExportState::NotRepeatable,
-                _,
-            ) => return Ok(false),
-        }
-        let order_id = order.position.order_id.clone();
-        let trace_id = self.trace_id.clone();
-        self.with_db(move |db, tenant, _| {
+        self.with_db(move |db, tenant_id| {
             let request = ReexportRequest {
                 who: CLIENT_ID,
                 reason: "The ERP has no order of this reference.",
                 trace_id: &trace_id,
             };
-            reexport::reexport(db, tenant, &order_id, request)
+            reexport::reexport(db, tenant_id, &order_id, request)
         })
         .await
     }
-}
 
-/// The result for one order, with the ERP's order number.
-struct OrderResult {
-    comparison: Comparison,
-    erp_reference: Option<String>,
-    lost_money: Option<Box<LostMoney>>,
-}
+    /// Returns whether any money was queued.
+    async fn resend(&self, lost_money: Option<Box<LostMoney>>) -> Result<bool, DbError> {
+        let Some(lost_money) = lost_money else {
+            return Ok(false);
+        };
 
-fn extra(listed: Listed) -> Finding {
-    let Listed {
-        reference,
-        erp_reference,
-        cancelled,
-        ..
-    } = listed;
-    let detail = if cancelled {
-        "not known here; cancelled at the ERP"
-    } else {
-        "not known here"
-    };
-    Finding {
-        kind: FindingKind::Extra,
-        reference,
-        order_id: None,
-        erp_reference,
-        detail: detail.to_owned(),
+        let trace_id = self.trace_id.clone();
+        self.with_db(move |db, tenant_id| lost_money.resend(db, tenant_id, &trace_id))
+            .await
     }
-}
 
-fn not_compared(order: &Order, failure: &Failure) -> Finding {
-    Finding {
-        kind: FindingKind::NotCompared,
-        reference: order.reference.clone(),
-        order_id: Some(order.position.order_id.clone()),
-        erp_reference: order.erp_reference.clone(),
-        detail: failure.to_string(),
+    async fn with_db<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Db, &TenantId) -> Result<T, DbError> + Send + 'static,
+    ) -> Result<T, DbError> {
+        let tenant_id = self.erp.tenant_id.clone();
+        self.lane.write(move |db| work(db, &tenant_id)).await
     }
 }

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use books::checks::ErpPoller;
+use books::checks::Checker;
 use clap::{Args, Subcommand};
 use connector::erp::bookkeeping::{self, Bookkeeping};
 use order_service::config::Config;
@@ -115,7 +115,7 @@ fn save(config: &Config, db: &mut Db, mut wanted: Connection) -> Result<(), CliE
         Bookkeeping::read(&previous),
         Bookkeeping::read(&wanted.options),
     );
-    ErpPoller::renew_key(db, &wanted.tenant_id)?;
+    Checker::renew_key(db, &wanted.tenant_id)?;
     Ok(())
 }
 

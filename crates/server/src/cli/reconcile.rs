@@ -9,7 +9,7 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use order_service::config::Config;
 use order_service::connections::connection::{self, Destination};
-use order_service::db::{Pool, Timestamp};
+use order_service::db::{Pools, Timestamp};
 use order_service::id::TenantId;
 use webhook::sandbox;
 
@@ -66,25 +66,20 @@ fn compare(config: &Config, args: &Reconcile) -> Result<Summary, CliError> {
         );
     }
     let gateway = remote::gateway(config, &found)?;
-    let pool = Pool::single(&config.database, config.pool_timeout);
-    let reconciler = Reconciler::new(
-        pool,
-        gateway,
-        &args.tenant,
-        args.since,
-        config.relay_parallel,
-    );
+    let pools = Pools::single(&config.database, config.pool_timeout)?;
+    let reconciler = Reconciler::new(config, &pools, found, gateway);
+
     let progress = progress();
     let mut written = Ok(());
-    let compared =
-        actix_web::rt::System::new().block_on(reconciler.run(args.fix, |event| match event {
-            Event::Orders(count) => progress.set_length(count.unsigned_abs()),
-            Event::Compared(count) => progress.inc(count),
-            Event::Found(finding) => {
-                let line = progress.suspend(|| write_finding(&finding));
-                written = std::mem::replace(&mut written, Ok(())).and(line);
-            }
-        }));
+    let run = reconciler.run(args.since, args.fix, |event| match event {
+        Event::Orders(count) => progress.set_length(count.unsigned_abs()),
+        Event::Compared(count) => progress.inc(count),
+        Event::Found(finding) => {
+            let line = progress.suspend(|| write_finding(&finding));
+            written = std::mem::replace(&mut written, Ok(())).and(line);
+        }
+    });
+    let compared = actix_web::rt::System::new().block_on(Box::pin(run));
     progress.finish_and_clear();
     written?;
     let summary = compared?;
@@ -136,7 +131,8 @@ fn write_summary(summary: &Summary) -> io::Result<()> {
         writeln!(stderr(), "order-service: {note}")?;
     }
     if summary.extra.is_none() {
-        let note = "this ERP cannot list its orders: each order was looked up, so extra orders are not detected";
+        let note =
+            "this ERP cannot list its orders, so sales that only the ERP has are not detected";
         writeln!(stderr(), "order-service: {note}")?;
     }
     Ok(())

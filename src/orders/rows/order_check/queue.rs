@@ -1,8 +1,8 @@
 //! The queue of checks: what makes a check due. The feature `books` takes the checks from it.
 //!
-//! A check is due from its `due_at` on. A check that the ERP has requested is due at once, and comes
-//! before all others. The request stays until the sale has been read *after* it, so one that arrives
-//! during a read causes another read.
+//! A check is due from its `due_at` on, and a requested check comes before all others. Whatever makes
+//! a check due writes a new `due_at`, even if it is due already. A check that is under way sees by
+//! that value that its read may be too old, and stays due.
 
 use diesel::prelude::*;
 use diesel::sql_types::{self, Nullable, Text};
@@ -14,17 +14,28 @@ use crate::id::{OrderId, TenantId};
 use crate::on_db;
 use crate::orders::rows::order;
 
-/// Requests the checks of the orders with these references, whatever their age. Returns the
-/// references that belong to no order.
-pub fn request(
+/// A check's place in the queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Priority {
+    /// Behind the checks that are due already. A check that is requested stays so.
+    Routine,
+    /// Ahead of all routine checks, because a customer may be waiting for what the ERP has done.
+    Requested,
+}
+
+/// Makes the checks of the orders with these references due, whatever their age. Each order keeps its
+/// verdict until it is checked. Returns the references that belong to no order.
+pub fn make_due(
     db: &mut Db,
     tenant_id: &TenantId,
     references: &[String],
+    priority: Priority,
 ) -> Result<Vec<String>, DbError> {
     let now = db.now()?;
+    let requested_at = (priority == Priority::Requested).then_some(now);
     let mut unknown = Vec::new();
 
-    // Each request is a statement of its own, so that none waits for a lock while it holds another.
+    // Each check is a statement of its own, so that none waits for a lock while it holds another.
     for reference in references {
         let Some(order) = order::by_reference(db, tenant_id, reference)? else {
             unknown.push(reference.clone());
@@ -34,13 +45,15 @@ pub fn request(
         let first_check = (
             key(tenant_id, &order.order_id, order.created_at),
             order_checks::verdict.eq(Verdict::NotChecked),
-            order_checks::requested_at.eq(now),
+            order_checks::due_at.eq(now),
+            order_checks::requested_at.eq(requested_at),
         );
+        let request = requested_at.map(|at| order_checks::requested_at.eq(at));
         on_db!(&mut *db, conn => diesel::insert_into(order_checks::table)
             .values(first_check)
             .on_conflict((order_checks::tenant_id, order_checks::order_id))
             .do_update()
-            .set(order_checks::requested_at.eq(now))
+            .set((order_checks::due_at.eq(now), request))
             .execute(conn))?;
     }
 

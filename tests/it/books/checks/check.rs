@@ -73,6 +73,8 @@ on_both_databases! {
             let at = days_ago(&world, age);
             world.database().execute(&format!("UPDATE orders SET created_at = '{at}' WHERE external_order_id = '{number}'"));
         }
+        world.database().execute("DELETE FROM order_checks");
+        connect(&world, &odoo);
         poll(&world, &odoo, &[]).await;
         assert_eq!(desk(&world), ["agrees"]);
 

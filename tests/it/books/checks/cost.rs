@@ -1,6 +1,6 @@
 //! How often a process that keeps running reads a sale, and that saving reads loses no change.
 
-use books::checks::ErpPoller;
+use books::checks::Checker;
 use chrono::TimeDelta;
 use order_service::commands::Service;
 use order_service::db::{Pools, Timestamp};
@@ -16,14 +16,14 @@ use super::{connect, days_ago, sale, sell, sell_and_check};
 struct Process<'a> {
     world: &'a World,
     odoo: &'a FakeOdoo,
-    poller: ErpPoller,
+    poller: Checker,
 }
 
 impl<'a> Process<'a> {
     fn start(world: &'a World, odoo: &'a FakeOdoo) -> Process<'a> {
         let config = relay_config(world.database(), &[]);
         let pools = Pools::single(&config.database, config.erp_timeout).expect("it opens");
-        let poller = ErpPoller::new(&config, &pools, Service::for_workers(&config, &pools));
+        let poller = Checker::new(&config, &pools, Service::for_workers(&config, &pools));
 
         Process {
             world,
@@ -84,7 +84,7 @@ fn post_invoice(odoo: &FakeOdoo, id: u32, sale_id: u32, write_date: &str) {
     odoo.with(|odoo| odoo.polls.records.push(record));
 }
 
-/// Exports orders that are too old for the first pass, so that only a change has them checked.
+/// Exports orders that are too old for routine checks, so that only a change has them checked.
 async fn sell_long_ago(world: &World, odoo: &FakeOdoo, count: u32) {
     let shop = connect(world, odoo);
     let relay = ManualRelay::new(world, &[]);
@@ -102,9 +102,9 @@ async fn sell_long_ago(world: &World, odoo: &FakeOdoo, count: u32) {
     }
 
     let long_ago = days_ago(world, 60);
-    world
-        .database()
-        .execute(&format!("UPDATE orders SET created_at = '{long_ago}'"));
+    world.database().execute(&format!(
+        "UPDATE orders SET created_at = '{long_ago}'; DELETE FROM order_checks"
+    ));
 }
 
 on_both_databases! {
@@ -164,9 +164,9 @@ on_either_database! {
         process.poll().await;
         assert_eq!(world.count("orders WHERE status = 'cancelled'"), 0);
 
-        // No check is due, so only the change itself can have the sale read.
+        // The change is known, so only the check that is still due can have the sale read.
         set_messages("delivered");
-        world.database().execute("UPDATE order_checks SET due_at = NULL");
+        world.database().execute("UPDATE order_checks SET due_at = ordered_at WHERE due_at IS NOT NULL");
         process.poll().await;
         assert_eq!(world.count("orders WHERE status = 'cancelled'"), 1);
     }
@@ -231,18 +231,21 @@ on_either_database! {
         }
         let requests_before = odoo.all_requests().len();
 
+        // Odoo's rate limit ends the first round after 200 sales.
+        odoo.with(|odoo| odoo.polls.reads_left = Some(20));
         let mut reads = process.poll().await;
         assert_eq!(reads.len(), 200);
 
-        odoo.with(|odoo| odoo.changed = vec![shipped(INVOICES + 1, &write_date)]);
-        let second_poll = process.poll().await;
+        // The new process does not even find the invoices in its list.
+        odoo.with(|odoo| {
+            odoo.polls.reads_left = None;
+            odoo.polls.records.clear();
+            odoo.changed = vec![shipped(INVOICES + 1, &write_date)];
+        });
+        let second_poll = Process::start(&world, &odoo).poll().await;
         assert_eq!(second_poll[0], "web/501");
         assert_eq!(world.count("shipments"), 1);
         reads.extend(second_poll);
-
-        // The new process does not even find the invoices in its list.
-        odoo.with(|odoo| odoo.polls.records.clear());
-        reads.extend(Process::start(&world, &odoo).poll().await);
 
         reads.retain(|reference| reference != "web/501");
         assert_eq!(reads.len(), 500, "each sale is read once");
@@ -267,12 +270,12 @@ on_either_database! {
         post_invoice(&odoo, 501, 2, &write_date);
 
         odoo.script("account.move/web_search_read", &[Action::Execute, Action::RateLimit(1)]);
-        process.poll().await;
+        assert_eq!(process.poll().await, ["web/1"]);
         assert!(process.has_failed());
         assert_eq!(world.rows("SELECT polled_until FROM connections"), cursor);
 
         odoo.with(|odoo| odoo.polls.lists.clear());
-        assert_eq!(process.poll().await, ["web/1", "web/2"]);
+        assert_eq!(process.poll().await, ["web/2"]);
         assert!(!process.has_failed());
         assert_eq!(odoo.with(|odoo| odoo.polls.lists[0].clone()), ("account.move".to_owned(), 500));
     }
@@ -287,15 +290,57 @@ on_either_database! {
         }
         let process = Process::start(&world, &odoo);
 
-        for shipments in [10, 11] {
-            odoo.with(|odoo| odoo.polls.reads_left = Some(1));
-            process.poll().await;
-            assert_eq!(world.count("shipments"), shipments);
-            assert!(process.has_failed());
-        }
+        odoo.with(|odoo| odoo.polls.reads_left = Some(1));
+        process.poll().await;
+        assert_eq!((world.count("shipments"), process.has_failed()), (10, true));
+        assert_eq!(world.count("order_checks WHERE failing_since IS NOT NULL"), 3, "then Odoo is left alone");
 
         odoo.with(|odoo| odoo.polls.reads_left = None);
         process.poll().await;
-        assert!(!process.has_failed());
+        assert_eq!((world.count("shipments"), process.has_failed()), (11, false));
+    }
+
+    async fn a_sale_that_cannot_be_read_holds_up_no_other_and_is_named_in_the_end(world: World) {
+        let odoo = FakeOdoo::start();
+        sell_long_ago(&world, &odoo, 4).await;
+        let process = Process::start(&world, &odoo);
+        let named = || world.rows("SELECT external_order_id FROM issues WHERE code = 'check_failing'");
+        let has_failed_for_an_hour = || {
+            let since = minutes_from_now(&world, -60);
+            let update = format!("UPDATE order_checks SET failing_since = '{since}', due_at = '{since}'");
+            world.database().execute(&format!("{update} WHERE failing_since IS NOT NULL"));
+        };
+
+        // While no check succeeds, the fault may be the connection's.
+        let write_date = just_now(&world);
+        odoo.with(|odoo| {
+            odoo.polls.unreadable = Some("web/1");
+            odoo.changed = vec![shipped(1, &write_date)];
+        });
+        process.poll().await;
+        has_failed_for_an_hour();
+        process.poll().await;
+        assert_eq!((named(), process.has_failed()), (vec![], true));
+
+        // Nor does a round end that error in which the check only waits for its next try.
+        process.poll().await;
+        assert!(process.has_failed());
+
+        // The sale shares a request with two shipments, and is ahead of an invoice.
+        world.database().execute("UPDATE order_checks SET failing_since = NULL, due_at = ordered_at");
+        odoo.with(|odoo| odoo.changed.extend([2, 3].map(|id| shipped(id, &write_date))));
+        post_invoice(&odoo, 1, 4, &write_date);
+        process.poll().await;
+        assert_eq!((world.count("shipments"), world.count("order_checks WHERE checked_at IS NOT NULL")), (2, 3));
+        assert_eq!(named(), Vec::<Value>::new());
+
+        has_failed_for_an_hour();
+        process.poll().await;
+        assert_eq!((named(), process.has_failed()), (vec![json!({"external_order_id": "1"})], false));
+
+        odoo.with(|odoo| odoo.polls.unreadable = None);
+        has_failed_for_an_hour();
+        process.poll().await;
+        assert_eq!((named(), world.count("shipments")), (vec![], 3));
     }
 }

@@ -17,8 +17,11 @@ use support::relay::{
     remote, set,
 };
 use support::scripted::{Action, Behaviour, Scripted};
+use support::transaction::OpenTransaction;
 use support::wait::eventually;
-use support::world::{TENANT, World, on_both_databases, on_either_database};
+use support::world::{TENANT, World, on_both_databases, on_either_database, on_postgres};
+
+use crate::books::reconcile::reconcile;
 
 const SOON: Duration = Duration::from_mins(2);
 
@@ -233,6 +236,49 @@ on_both_databases! {
     }
 }
 
+on_postgres! {
+    async fn a_check_that_finds_nothing_new_takes_no_lock_on_its_order(world: World) {
+        let (receiver, shop) = start(&world, REPORTS_SALES);
+        sell(&world, &shop, "agrees").await;
+        sell(&world, &shop, "differs").await;
+        report(&receiver, "differs", &json!({"status": "confirmed", "documents": [], "toInvoice": 25}));
+        run_round(&world).await;
+        assert_eq!(open_issues(&world), ["net_sale_differs"]);
+
+        let _locked = OpenTransaction::begin(world.database(), "SELECT FROM orders FOR UPDATE");
+        world.database().execute("UPDATE order_checks SET due_at = ordered_at, checked_at = NULL");
+        run_round(&world).await;
+
+        assert_eq!(world.count("order_checks WHERE due_at > checked_at AND failing_since IS NULL"), 2);
+    }
+
+    async fn the_checks_of_many_tenants_leave_the_relay_its_connections(world: World, settings = RUNNING) {
+        let (receiver, shop) = start(&world, "{}");
+        let url = format!("http://{}/orders", receiver.address());
+
+        // Each check reads the payments, and so keeps its connection while it waits for this lock.
+        let _locked = OpenTransaction::begin(world.database(), "LOCK TABLE payments IN ACCESS EXCLUSIVE MODE");
+        let waiting = || {
+            world.count(
+                "pg_locks WHERE NOT granted AND relation = 'payments'::regclass \
+                 AND database = (SELECT oid FROM pg_database WHERE datname = current_database())",
+            )
+        };
+        for tenant in ["a", "b", "c", "d", "e", "f"] {
+            place(&connect(&world, tenant, &url, REPORTS_SALES), &mugs(tenant)).await;
+        }
+        eventually(SOON, "several checks", async || {
+            let begun = ["a", "b", "c", "d", "e", "f"].iter().filter(|one| receiver.requests(one) > 0);
+            (begun.count() > 2 && waiting() > 0).then_some(())
+        })
+        .await;
+
+        place(&shop, &mugs("new")).await;
+        eventually(SOON, "the new order", async || (receiver.requests("POST") == 7).then_some(())).await;
+        assert!(waiting() <= 1, "the checks have several connections");
+    }
+}
+
 on_either_database! {
     async fn a_receiver_that_reports_no_sales_gets_no_lookup(world: World) {
         let (receiver, shop) = start(&world, "{}");
@@ -296,22 +342,39 @@ on_either_database! {
         assert_eq!(world.count("order_checks WHERE requested_at IS NOT NULL"), 0);
     }
 
-    async fn routine_checks_yield_to_messages_and_to_requests(world: World) {
+    async fn a_request_goes_ahead_of_routine_checks(world: World) {
         let (receiver, shop) = start(&world, REPORTS_SALES);
         for number in 1..=12 {
             place(&shop, &mugs(&number.to_string())).await;
         }
         ManualRelay::new(&world, &[]).drain(&world).await;
-        place(&shop, &mugs("waiting")).await;
         request_checks(&world, &["web/12"]).await;
 
         run_round(&world).await;
-        let requests = receiver.all_requests();
-        assert_eq!((requests[12].as_str(), requests.len()), ("12", 12 + 5), "one batch, with the request first");
 
-        ManualRelay::new(&world, &[]).drain(&world).await;
-        run_round(&world).await;
-        assert_eq!(world.count("order_checks WHERE verdict = 'agrees'"), 13);
+        let requests = receiver.all_requests();
+        assert_eq!((requests[12].as_str(), requests.len()), ("12", 12 + 12));
+    }
+
+    async fn reconcile_needs_only_reports_and_resends_only_with_fix(world: World) {
+        let (receiver, shop) = start(&world, r#"{"reportsSales":true,"unknownOutcome":"resend"}"#);
+        for number in ["shipped", "lost", "unsaid"] {
+            sell(&world, &shop, number).await;
+        }
+        report(&receiver, "shipped", &shipped_in_full());
+        assert_eq!((reconcile(world.database(), &[]).0, world.count("shipments")), (0, 1));
+
+        respond(&receiver, "lost", 404, json!({"code": "sale_not_found"}));
+        let (code, lines, _) = reconcile(world.database(), &[]);
+        assert!(code == 1 && lines[0].starts_with("missing\tweb/lost\t"), "{lines:?}");
+        assert_eq!(open_issues(&world), ["sale_missing"]);
+        assert_eq!(world.count("outbox WHERE state = 'waiting'"), 0);
+
+        // Any proxy can respond 404, so that order is not resent.
+        respond(&receiver, "unsaid", 404, json!({}));
+        let (code, lines, _) = reconcile(world.database(), &["--fix"]);
+        assert!(code == 2 && lines[1].starts_with("not_compared\tweb/unsaid\t"), "{lines:?}");
+        assert_eq!(world.count("outbox WHERE state = 'waiting'"), 1);
     }
 
     async fn a_payment_whose_response_is_lost_is_looked_up_in_the_report(world: World) {

@@ -15,11 +15,13 @@ pub struct Polls {
     pub reads: Vec<String>,
     /// How many more requests for whole sales succeed. `None` is unlimited.
     pub reads_left: Option<u8>,
+    /// The reference of a sale that makes each request for it fail.
+    pub unreadable: Option<&'static str>,
 }
 
 impl Odoo {
     /// Takes note of a `web_search_read`. Returns the response if it is a list of changes, or a
-    /// read beyond the limit.
+    /// read that fails.
     pub(super) fn respond_to_poll(&mut self, model: &str, sent: &Value) -> Option<Value> {
         let domain = &sent["domain"];
         if domain[0][0] == "write_date" {
@@ -34,8 +36,15 @@ impl Odoo {
             return Some(json!("too many requests"));
         }
 
-        self.polls.reads_left = self.polls.reads_left.map(|left| left - 1);
         let references = domain[0][2].as_array().into_iter().flatten();
+        if references
+            .clone()
+            .any(|one| Some(text(one)) == self.polls.unreadable)
+        {
+            return Some(json!("a field of this sale cannot be computed"));
+        }
+
+        self.polls.reads_left = self.polls.reads_left.map(|left| left - 1);
         self.polls
             .reads
             .extend(references.map(|reference| text(reference).to_owned()));

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use connector::erp::Notice;
 use connector::erp::bookkeeping::Bookkeeping;
+use connector::erp::{Capabilities, Notice};
 use ledger::Ledger;
 use ledger::booking::{BookingOptions, NextBooking, next_booking};
 use ledger::comparison::{
     AttributedMoney, Comparison, CustomerOrder, RecordedPayment, attribute, compare_without_sale,
 };
-use ledger::sale::Sale;
+use ledger::sale::{DocumentStatus, Sale};
 use model::payment::Payment;
 use order_service::connections::connection::{self, Connection, Destination};
 use order_service::connections::connectors;
@@ -18,37 +18,35 @@ use order_service::connections::shop::OrderKey;
 use order_service::db::{self, Db, DbError, Timestamp};
 use order_service::id::TenantId;
 use order_service::idempotency::Retention;
-use order_service::issues::{self, Issue, IssueCode, IssueList, of_connection, of_erp};
+use order_service::issues::{self, Issue, IssueCode, IssueList, IssueState, of_connection, of_erp};
 use order_service::orders::lifecycle::{self, ErpBacklog, Sender};
 use order_service::orders::rows::order::{self, OrderRow};
-use order_service::orders::rows::order_check::{self, Check, RECENT, STAFF, Verdict};
-use order_service::orders::rows::payment;
-use order_service::orders::rows::shipment::{self, ShipmentRow};
+use order_service::orders::rows::order_check::{self, Check, STAFF, Verdict};
+use order_service::orders::rows::payment::{self, PaymentRow};
 use order_service::orders::stored_ledger;
 
 use super::plan::{self, SaleFacts};
-use super::schedule::{self, DAILY, SOON, Watch};
+use super::schedule::{self, Watch};
 use crate::bookkeeping::{self, BookkeepingProgress, ComparedOrder, RecordingTimes};
 use crate::differences;
-use crate::queries::due_checks::{self, DueCheck};
 
 /// What we had stored about a sale, just after reading it.
 pub struct Ours {
     /// The order.
     pub row: OrderRow,
-    /// Its shipments.
-    pub shipments: Vec<ShipmentRow>,
     /// The input of the plan.
     pub facts: SaleFacts,
-    /// Its last check, if this ERP's orders are checked.
-    pub check: Option<Check>,
+    /// Its last check.
+    pub check: Check,
     /// Its issues, including closed ones.
     pub issues: IssueList,
     /// When the sale was requested from the ERP.
     pub read_at: Timestamp,
     /// The sale, unless the ERP does not show it.
-    sale: Option<Sale>,
-    backlog: ErpBacklog,
+    pub sale: Option<Sale>,
+    /// Where the order's messages stood at that time.
+    pub backlog: ErpBacklog,
+    capabilities: Capabilities,
     /// `None` if the connection leaves all bookkeeping to staff.
     bookkeeping: Option<(Bookkeeping, RecordingTimes)>,
 }
@@ -81,25 +79,27 @@ impl Ours {
     ) -> Result<Ours, DbError> {
         let tenant_id = &erp.tenant_id;
         let ledger = stored_ledger::load(db, tenant_id, &row)?;
-        let payments = recorded_payments(db, tenant_id, &row)?;
+        let stored_payments = payment::of_order(db, tenant_id, &row.order_id)?;
+        let payments = recorded_payments(&stored_payments)?;
         let backlog = lifecycle::backlog(db, tenant_id, &row, read_at)?;
 
-        let check = if connectors::reports_books(erp) {
-            Some(order_check::of_order(db, tenant_id, &row.order_id)?)
-        } else {
-            None
-        };
-        let last = check.as_ref().and_then(|check| check.comparison.clone());
+        let check = order_check::of_order(db, tenant_id, &row.order_id)?;
+        let last = check.comparison.clone();
 
-        // An operator may have mapped a product, or changed an option, since the poll began.
-        let current_erp = connection::find(db, tenant_id, Destination::Erp)?;
+        // The round of a polled ERP is long, and an operator may have mapped a product or changed an
+        // option since it began.
+        let mut current_erp = None;
+        if connectors::is_polled(erp) {
+            current_erp = connection::find(db, tenant_id, Destination::Erp)?;
+        }
         let erp = current_erp.as_ref().unwrap_or(erp);
 
         let settings = Bookkeeping::read(&erp.options);
         let bookkeeping = if settings.is_off() {
             None
         } else {
-            Some((settings, RecordingTimes::load(db, tenant_id, &row)?))
+            let recorded = RecordingTimes::load(db, tenant_id, &row, &stored_payments)?;
+            Some((settings, recorded))
         };
 
         let mut payouts = Vec::new();
@@ -125,7 +125,6 @@ impl Ours {
         };
 
         Ok(Ours {
-            shipments: shipment::of_orders(db, tenant_id, &[&row.order_id])?,
             issues: IssueList(issues::of_order(db, &OrderKey::of_issues(tenant_id, &row))?),
             row,
             facts,
@@ -133,6 +132,7 @@ impl Ours {
             read_at,
             sale: sale.cloned(),
             backlog,
+            capabilities: connectors::capabilities_of(erp),
             bookkeeping,
         })
     }
@@ -157,52 +157,71 @@ impl Ours {
     /// Whether storing this result would change nothing, so that the order need not be locked.
     #[must_use]
     pub fn is_known(&self, comparison: Option<&Comparison>) -> bool {
-        let has_issues = !self.issues.0.is_empty();
+        let mut issues = self.issues.clone();
+        self.review_read(&mut issues, Vec::new());
 
-        // The comparisons of this ERP are not stored, and only lead to issues.
-        let Some(check) = &self.check else {
-            let differs = comparison.is_some_and(|comparison| !comparison.differences.is_empty());
-            return !has_issues && !differs;
-        };
+        let mut verdict = Verdict::NotChecked;
+        if let Some(comparison) = comparison {
+            if Some(comparison) != self.check.comparison.as_ref() {
+                return false;
+            }
+            let Some(progress) = self.resting_bookkeeping(comparison) else {
+                return false;
+            };
 
-        let is_due_later = check.due_at > Some(self.read_at);
-        if !is_due_later {
-            return false;
+            let (ledger, erp) = (&self.facts.ledger, self.capabilities);
+            verdict = differences::review(&mut issues, comparison, ledger, erp, false, &progress);
         }
-        if check.verdict == Verdict::NotChecked {
-            return comparison.is_none();
-        }
 
-        !has_issues && comparison == check.comparison.as_ref() && self.is_all_booked()
+        verdict == self.check.verdict && as_raised(issues) == as_raised(self.issues.clone())
     }
 
-    /// Whether the service has nothing to book or to report. An unchanged comparison does not prove
-    /// that: a payment that staff have entered again changes no sum, but has to be matched.
-    fn is_all_booked(&self) -> bool {
+    /// What is left for staff, if the service has nothing to book and no message to wait for. An
+    /// unchanged comparison does not prove that: a payment that staff have entered again changes no
+    /// sum, but has to be matched.
+    fn resting_bookkeeping(&self, comparison: &Comparison) -> Option<BookkeepingProgress> {
+        if self.backlog != ErpBacklog::Empty {
+            return None;
+        }
         let Some(sale) = &self.sale else {
-            return true;
+            return Some(BookkeepingProgress::COMPLETE);
         };
 
-        let SaleFacts { ledger, last, .. } = &self.facts;
-        let options = booking_options(self.bookkeeping.as_ref(), ledger, sale, last.as_ref());
-        next_booking(ledger, sale, &options) == NextBooking::Done
+        let ledger = &self.facts.ledger;
+        let options = booking_options(self.bookkeeping.as_ref(), ledger, sale, Some(comparison));
+        let left_for_staff = match next_booking(ledger, sale, &options) {
+            NextBooking::Book(_) => return None,
+            NextBooking::Stop(obstacles) => bookkeeping::issues(&obstacles, ledger, sale),
+            NextBooking::Done => Vec::new(),
+        };
+
+        // The issue of a missing setting is the connection's, and so is not among ours.
+        let awaited = awaited_by_invoicing(&left_for_staff);
+        let awaits_setting = awaited.as_ref().is_some_and(|awaited| awaited != STAFF);
+        if awaits_setting || awaited != self.check.invoicing_waits_for {
+            return None;
+        }
+
+        Some(BookkeepingProgress::Done(left_for_staff).with_questions(&options, ledger, comparison))
     }
 
-    /// Stores the issues about `parcels`, and the comparison if there is one. Queues the messages
-    /// that the comparison calls for.
+    /// Stores the issues that the plan has `raised`, and the comparison if there is one. Queues the
+    /// messages that the comparison calls for.
+    ///
+    /// Returns the verdict, or `None` if something is changing, so that the check is to be repeated.
     pub fn store(
         &self,
         db: &mut Db,
         erp: &Connection,
-        parcels: Vec<Issue>,
+        raised: Vec<Issue>,
         comparison: Option<Comparison>,
         retention: Retention,
-    ) -> Result<(), DbError> {
+    ) -> Result<Option<Verdict>, DbError> {
         let tenant_id = &erp.tenant_id;
 
         db.transaction(db::LOCK_WAIT, |db| {
             let Some(order) = order::lock(db, tenant_id, &self.row.order_id)? else {
-                return Ok(());
+                return Ok(None);
             };
             let mut check = order_check::of_order(db, tenant_id, &order.order_id)?;
             let now = db.now()?;
@@ -212,71 +231,39 @@ impl Ours {
                 .checked_at
                 .is_some_and(|checked_at| self.read_at < checked_at && checked_at <= now);
             if is_outdated {
-                return Ok(());
+                return Ok(Some(check.verdict));
             }
 
-            self.store_issues_of_read(db, tenant_id, &order, parcels)?;
+            of_erp::update(db, tenant_id, &order, |issues| {
+                self.review_read(issues, raised);
+            })?;
 
-            // `None` means that the order is changing, and has no verdict until its next check.
             let mut progress = BookkeepingProgress::Waiting;
-            let verdict = match &comparison {
-                Some(comparison) => {
-                    let review = self.review(db, tenant_id, &order, comparison, retention)?;
-                    progress = review.progress;
-                    review.verdict
-                }
-                None if order.version == self.row.version => Some(Verdict::NotChecked),
-                None => None,
-            };
-            if self.check.is_none() {
-                return Ok(());
-            }
-
-            if comparison.is_some() {
-                check.comparison = comparison;
+            let mut verdict = (order.version == self.row.version).then_some(Verdict::NotChecked);
+            if let Some(comparison) = comparison {
+                Review { verdict, progress } =
+                    self.review(db, tenant_id, &order, &comparison, retention)?;
+                check.comparison = Some(comparison);
                 check.checked_at = Some(self.read_at);
             }
             check.verdict = verdict.unwrap_or(Verdict::NotChecked);
-            if verdict.is_none() || self.was_read_too_early(db, erp, &order, now)? {
-                // A requested check keeps its place at the head of the queue.
-                check.due_at = Some(now);
-            } else {
-                check.due_at = self.next_check(erp, &check, now);
-                due_checks::end_request(db, tenant_id, &order.order_id, self.read_at)?;
-            }
 
             let BookkeepingProgress::Done(left_for_staff) = progress else {
-                return order_check::save(db, tenant_id, &order, &check);
+                order_check::save(db, tenant_id, &order, &check)?;
+                return Ok(verdict);
             };
-            save_with_wait(db, erp, &order, check, &left_for_staff)
+            save_with_wait(db, tenant_id, &order, &mut check, &left_for_staff)?;
+
+            // The sale was read with the settings that the round began with.
+            if check.invoicing_waits_for.is_some() && have_settings_changed(db, erp)? {
+                return Ok(None);
+            }
+            Ok(verdict)
         })
     }
 
-    /// Whether messages were on their way when the sale was requested, and have all ended since.
-    /// Their end has made the check due, and this result must not undo that.
-    fn was_read_too_early(
-        &self,
-        db: &mut Db,
-        erp: &Connection,
-        order: &OrderRow,
-        now: Timestamp,
-    ) -> Result<bool, DbError> {
-        // An ERP that is polled lists the sale as changed.
-        if self.backlog != ErpBacklog::Pending || connectors::is_polled(erp) {
-            return Ok(false);
-        }
-
-        Ok(lifecycle::backlog(db, &erp.tenant_id, order, now)? != ErpBacklog::Pending)
-    }
-
     /// Raises the issues about parcels, and ends those that this read has shown to be over.
-    fn store_issues_of_read(
-        &self,
-        db: &mut Db,
-        tenant_id: &TenantId,
-        order: &OrderRow,
-        parcels: Vec<Issue>,
-    ) -> Result<(), DbError> {
+    fn review_read(&self, issues: &mut IssueList, raised: Vec<Issue>) {
         // A sale that was read too early does not prove that an earlier issue is over.
         let ended_codes: &[IssueCode] = if self.facts.is_current {
             &[IssueCode::ParcelNotRecorded]
@@ -284,10 +271,7 @@ impl Ours {
             &[]
         };
 
-        of_erp::update(db, tenant_id, order, |issues| {
-            issues.replace(ended_codes, parcels);
-            issues.set(IssueCode::ReportInvalid, None);
-        })
+        issues.replace(ended_codes, raised);
     }
 
     /// Advances the bookkeeping of a locked order, and raises and ends its issues.
@@ -300,7 +284,7 @@ impl Ours {
         retention: Retention,
     ) -> Result<Review, DbError> {
         let ledger = &stored_ledger::load(db, tenant_id, order)?;
-        let capabilities = connectors::capabilities(db, tenant_id)?;
+        let capabilities = self.capabilities;
         let has_order_changed = order.version != self.row.version;
 
         let mut lacks_only_mail = false;
@@ -361,115 +345,59 @@ impl Ours {
         })
     }
 
-    /// When to read the sale again, even if the ERP reports no change. `None` means never.
-    fn next_check(&self, erp: &Connection, check: &Check, now: Timestamp) -> Option<Timestamp> {
-        let unchanged_for = time_since(self.row.updated_at, now);
-        let has_problem = check.verdict == Verdict::Differs || self.backlog != ErpBacklog::Empty;
+    /// How long after this read the sale is read again, if nothing makes its check due earlier. `None`
+    /// means never. `verdict` is the result of [`Ours::store`].
+    pub(super) fn wait(&self, erp: &Connection, verdict: Option<Verdict>) -> Option<Duration> {
+        let Some(verdict) = verdict else {
+            return Some(Duration::ZERO);
+        };
 
-        if !connectors::is_polled(erp) {
-            let watch = if has_problem {
-                Watch::Problem
-            } else if self.expects_shipment() {
-                Watch::OpenGoods
-            } else {
-                Watch::Nothing
-            };
-            return schedule::wait(watch, unchanged_for).map(|wait| now + wait);
+        let unchanged_for = schedule::time_since(self.row.updated_at, self.read_at);
+        if connectors::is_polled(erp) {
+            schedule::wait_if_polled(self.watch(erp, verdict), unchanged_for)
+        } else {
+            schedule::wait(self.watch(erp, verdict), unchanged_for)
         }
-
-        if has_problem {
-            return Some(now + unchanged_for.min(SOON));
-        }
-
-        // The daily pass finds what the ERP does not list as a change, such as a deleted sale. It also
-        // finds a deleted draft, and a draft can wait until the quarter ends.
-        let books = check.comparison.iter().flat_map(|last| &last.books);
-        let has_draft = books
-            .flat_map(|books| &books.documents)
-            .any(|document| !document.posted);
-        if unchanged_for < RECENT || has_draft {
-            return Some(now + DAILY);
-        }
-
-        None
     }
 
-    /// Whether goods have yet to ship, and the sale would show that they have.
-    fn expects_shipment(&self) -> bool {
+    fn watch(&self, erp: &Connection, verdict: Verdict) -> Watch {
+        if verdict == Verdict::Differs || self.backlog != ErpBacklog::Empty {
+            return Watch::Problem;
+        }
+        let Some(sale) = &self.sale else {
+            return Watch::Settled;
+        };
+
         let ledger = &self.facts.ledger;
-        let shows_goods = self
-            .sale
-            .as_ref()
-            .is_some_and(|sale| sale.shipments.is_some() || sale.lines.is_some());
-        let is_open = !ledger.has_shipped() && !ledger.balance().is_fully_refunded();
+        let is_open = ledger.state().is_in_erp()
+            && !ledger.has_shipped()
+            && !ledger.balance().is_fully_refunded();
+        let shows_goods = sale.shipments.is_some() || sale.lines.is_some();
 
-        shows_goods && is_open && ledger.state().is_in_erp()
+        let mut documents = sale.books.iter().flat_map(|books| &books.documents);
+        let has_draft = documents.any(|document| document.status == DocumentStatus::Draft);
+
+        let mut issues = self.issues.0.iter();
+        let has_open_issue = issues.any(|(_, state)| *state == IssueState::Open);
+
+        if is_open && shows_goods && !connectors::is_polled(erp) {
+            Watch::OpenGoods
+        } else if has_draft {
+            Watch::Draft
+        } else if is_open || has_open_issue {
+            Watch::Open
+        } else {
+            Watch::Settled
+        }
     }
 }
 
-/// Why the check of an order has had no result.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Unchecked {
-    /// The ERP has responded, and has not described the sale.
-    NotReported,
-    /// The ERP's report cannot be used, for this reason.
-    Invalid(String),
-    /// The request has failed, or the service has.
-    Failed,
-}
-
-/// Stores that the check which began at `read_at` has had no result. The order has no verdict until
-/// its next check, and keeps its figures and the issues about them.
-pub(super) fn store_unchecked(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    due: &DueCheck,
-    read_at: Timestamp,
-    why: &Unchecked,
-) -> Result<(), DbError> {
-    let order_id = &due.order_id;
-
-    db.transaction(db::LOCK_WAIT, |db| {
-        let Some(order) = order::lock(db, tenant_id, order_id)? else {
-            return Ok(());
-        };
-        let now = db.now()?;
-        let waiting = due_checks::waiting(db, tenant_id, order_id)?;
-
-        let (wait, failing_since) = if *why == Unchecked::NotReported {
-            let unchanged_for = time_since(order.updated_at, now);
-            (schedule::wait(Watch::Nothing, unchanged_for), None)
-        } else {
-            let since = waiting.failing_since.unwrap_or(now);
-            let wait = schedule::wait_after_failure(time_since(since, now));
-            (Some(wait), Some(since))
-        };
-
-        // A message has arrived since the check was taken from the queue.
-        let is_due_again = waiting.due_at != due.due_at;
-        let due_at = if is_due_again {
-            waiting.due_at
-        } else {
-            wait.map(|wait| now + wait)
-        };
-
-        due_checks::postpone(db, tenant_id, order_id, due_at, failing_since)?;
-        due_checks::end_request(db, tenant_id, order_id, read_at)?;
-
-        let invalid_report = match why {
-            Unchecked::Failed => return Ok(()),
-            Unchecked::NotReported => None,
-            Unchecked::Invalid(detail) => Some(Issue::new(IssueCode::ReportInvalid).detail(detail)),
-        };
-        of_erp::update(db, tenant_id, &order, |issues| {
-            issues.set(IssueCode::ReportInvalid, invalid_report);
-        })
-    })
-}
-
-/// Zero if the clock was put back.
-fn time_since(earlier: Timestamp, now: Timestamp) -> Duration {
-    (now - earlier).to_std().unwrap_or_default()
+/// The issues without the ERP's number of the order, which they get when they are stored.
+fn as_raised(IssueList(issues): IssueList) -> Vec<(Issue, IssueState)> {
+    issues
+        .into_iter()
+        .map(|(issue, state)| (issue.erp_reference(None), state))
+        .collect()
 }
 
 /// What has come of comparing a locked order.
@@ -483,28 +411,18 @@ struct Review {
 /// its invoicing waits for. Raises and ends the connection's issue about a missing setting.
 fn save_with_wait(
     db: &mut Db,
-    erp: &Connection,
+    tenant_id: &TenantId,
     order: &OrderRow,
-    mut check: Check,
+    check: &mut Check,
     left_for_staff: &[Issue],
 ) -> Result<(), DbError> {
-    let tenant_id = &erp.tenant_id;
-    let find = |code| left_for_staff.iter().find(|issue| issue.code == code);
-    let missing_setting = find(IssueCode::SettingMissing);
-
     let waited_for = check.invoicing_waits_for.take();
-    check.invoicing_waits_for = match missing_setting {
-        Some(issue) => Some(issue.subject.clone()),
-        None => find(IssueCode::InvoicingIncomplete).map(|_| STAFF.to_owned()),
-    };
+    check.invoicing_waits_for = awaited_by_invoicing(left_for_staff);
     let has_wait_changed = waited_for != check.invoicing_waits_for;
+    order_check::save(db, tenant_id, order, check)?;
 
-    // The sale was read with the settings that the poll began with.
-    if check.invoicing_waits_for.is_some() && have_settings_changed(db, erp)? {
-        check.due_at = Some(db.now()?);
-    }
-    order_check::save(db, tenant_id, order, &check)?;
-
+    let mut issues = left_for_staff.iter();
+    let missing_setting = issues.find(|issue| issue.code == IssueCode::SettingMissing);
     if let Some(issue) = missing_setting {
         of_connection::raise(db, tenant_id, issue, has_wait_changed)?;
     }
@@ -512,6 +430,16 @@ fn save_with_wait(
         of_connection::end_unless_awaited(db, tenant_id, &subject)?;
     }
     Ok(())
+}
+
+/// See [`Check::invoicing_waits_for`].
+fn awaited_by_invoicing(left_for_staff: &[Issue]) -> Option<String> {
+    let find = |code| left_for_staff.iter().find(|issue| issue.code == code);
+
+    match find(IssueCode::SettingMissing) {
+        Some(issue) => Some(issue.subject.clone()),
+        None => find(IssueCode::InvoicingIncomplete).map(|_| STAFF.to_owned()),
+    }
 }
 
 fn have_settings_changed(db: &mut Db, erp: &Connection) -> Result<bool, DbError> {
@@ -533,16 +461,16 @@ fn booking_options(
 }
 
 /// The payments of an order that the service sends to the ERP, oldest first.
-fn recorded_payments(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    row: &OrderRow,
-) -> Result<Vec<RecordedPayment>, DbError> {
+fn recorded_payments(rows: &[PaymentRow]) -> Result<Vec<RecordedPayment>, DbError> {
     let mut payments = Vec::new();
-    for stored in payment::of_order(db, tenant_id, &row.order_id)? {
+    for stored in rows {
         let payment: Payment = order::read(&stored.document)?;
         payments.push(RecordedPayment {
-            name: stored.reference.unwrap_or(stored.payment_id),
+            name: stored
+                .reference
+                .as_ref()
+                .unwrap_or(&stored.payment_id)
+                .clone(),
             amount: payment.amount,
         });
     }
@@ -584,7 +512,7 @@ fn attributed_money(
             continue;
         };
         let ledger = stored_ledger::load_without_goods(db, tenant_id, &row)?;
-        let payments = recorded_payments(db, tenant_id, &row)?;
+        let payments = recorded_payments(&payment::of_order(db, tenant_id, &row.order_id)?)?;
         others.push(customer_order(&row, &ledger, &payments));
     }
 

@@ -23,8 +23,8 @@ const PAGE_TRIES: u8 = 10;
 /// How far the changes of one ERP are listed.
 #[derive(Debug)]
 pub(super) struct Listing {
-    /// When the last complete list began. This runs ahead of the stored cursor while listed sales
-    /// are still unread.
+    /// When the last complete list began. This runs ahead of the stored cursor until the checks of
+    /// the listed sales are due.
     until: Timestamp,
     /// The ERP's time at the last page, or ours if the ERP does not tell.
     erp_now: Timestamp,
@@ -62,7 +62,7 @@ impl Listing {
         }
     }
 
-    /// The value of the stored cursor, once all listed sales are read.
+    /// The value of the stored cursor, once the checks of all listed sales are due.
     pub(super) fn until(&self) -> Timestamp {
         self.until
     }

@@ -1,6 +1,9 @@
 //! Carries out the plan for one sale. Most actions become commands, under keys that are derived
-//! from the change, so that a repeated poll has no effect.
+//! from the change, so that a repeated check has no effect.
 
+use std::sync::Arc;
+
+use ledger::comparison::Comparison;
 use ledger::sale::Sale;
 use ledger::{LedgerEvent, Returns};
 use model::body::Body;
@@ -10,24 +13,27 @@ use order_service::commands::cancelled_at_erp::CancelledAtErp;
 use order_service::commands::create_shipment::CreateShipment;
 use order_service::commands::fulfil_order::FulfilOrder;
 use order_service::commands::track_shipment::TrackShipment;
-use order_service::commands::{Command, CommandRequest, Service};
+use order_service::commands::{Command, CommandRequest};
 use order_service::connections::connection::Connection;
-use order_service::db::{self, Db, DbError, Pools, Timestamp};
+use order_service::connections::connectors;
+use order_service::db::{self, Db, DbError, Timestamp};
 use order_service::id::OrderId;
 use order_service::idempotency::key::IdempotencyKey;
 use order_service::idempotency::response::Outcome;
 use order_service::issues::{Issue, IssueCode};
 use order_service::orders::Update;
 use order_service::orders::rows::order::{self, OrderRow};
-use order_service::orders::rows::shipment::{Shipment, Tracking};
+use order_service::orders::rows::order_check::Verdict;
+use order_service::orders::rows::shipment::{self, Shipment, Tracking};
 use order_service::problem::{Code, Problem};
 use sha2::{Digest, Sha256};
 
 use super::check::Ours;
 use super::plan::{self, Action};
-use super::reading_list::Reason;
+use super::throttle::Lane;
+use crate::queries::due_checks::DueCheck;
 
-/// The client id of the poll's commands.
+/// The client id of the checks' commands.
 pub(super) const CLIENT: &str = "erp/poll";
 
 /// The scopes of that client.
@@ -35,94 +41,61 @@ pub(super) const SCOPES: &[&str] = &[CancelledAtErp::SPEC.scope, CreateShipment:
 
 /// Brings the orders of one tenant into line with their sales.
 pub(super) struct Performer<'a> {
-    pub(super) pools: &'a Pools,
-    pub(super) service: &'a Service,
+    pub(super) lane: &'a Lane,
     pub(super) erp: &'a Connection,
 }
 
-/// What the ERP has said about one order.
-pub(super) struct SaleRead<'a> {
-    pub(super) reference: &'a str,
-    /// `None` if the ERP does not show the sale.
-    pub(super) sale: Option<&'a Sale>,
-    /// When the sale was requested.
-    pub(super) read_at: Timestamp,
-    pub(super) reason: Reason,
-}
-
-/// Whether a read has told us all that there is to know.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Finding {
-    /// The sale was compared with the order as it is now.
-    Compared,
-    /// The order has open messages, or has changed since the read.
-    Inconclusive,
+/// What a check has found.
+pub(crate) struct Findings {
+    /// The order before the check, and its sale.
+    pub(crate) ours: Arc<Ours>,
+    /// `None` if the order was not ready to be compared.
+    pub(crate) comparison: Option<Comparison>,
+    /// `None` if the order or its sale is changing, so that the check is to be repeated.
+    pub(crate) verdict: Option<Verdict>,
 }
 
 impl Performer<'_> {
-    /// Performs the plan for a sale, and stores how the sale compares with its order.
-    pub(super) async fn sync(&self, read: SaleRead<'_>) -> Result<Finding, Problem> {
-        let Some(ours) = self.load(&read).await? else {
-            return Ok(Finding::Inconclusive);
-        };
+    /// Performs the plan for a sale that was requested at `read_at`, and stores how it compares with
+    /// its order. `sale` is `None` if the ERP does not show it.
+    pub(super) async fn sync(
+        &self,
+        due: &DueCheck,
+        sale: Option<Box<Sale>>,
+        read_at: Timestamp,
+    ) -> Result<Findings, Problem> {
+        let (erp, reference) = (self.erp.clone(), due.reference.clone());
+        let load = move |db: &mut Db| Ours::load(db, &erp, &reference, sale.as_deref(), read_at);
+        let ours = Arc::new(self.read(load).await?.ok_or_else(order::not_found)?);
 
-        let (actions, comparison) = match read.sale {
+        let (actions, comparison) = match &ours.sale {
             Some(sale) => {
                 let actions = plan::plan(sale, &ours.facts);
                 let comparison = plan::comparison(&actions).cloned();
                 (actions, comparison)
             }
-            // Without a check, nothing would ever end the issue about a missing sale.
-            None if ours.check.is_none() => return Ok(Finding::Inconclusive),
             None => (Vec::new(), ours.without_sale(self.erp)),
         };
 
         let mut raised = Vec::new();
         for action in actions {
-            let issue = Box::pin(self.perform(&ours, action, read.reason)).await?;
-            raised.extend(issue);
+            raised.extend(Box::pin(self.perform(&ours, action, due)).await?);
         }
 
-        let was_compared = comparison.is_some();
-        let order_id = ours.row.order_id.clone();
-        let version = ours.row.version;
-
+        let mut verdict = Some(ours.check.verdict);
         if !raised.is_empty() || !ours.is_known(comparison.as_ref()) {
+            let (ours, comparison) = (Arc::clone(&ours), comparison.clone());
             let erp = self.erp.clone();
-            let retention = self.service.retention;
-            self.write(move |db| ours.store(db, &erp, raised, comparison, retention))
-                .await?;
+            let retention = self.lane.retention;
+            let store = move |db: &mut Db| ours.store(db, &erp, raised, comparison, retention);
+            verdict = self.write(store).await?;
         }
 
-        if !was_compared {
-            return Ok(Finding::Inconclusive);
-        }
-
-        let current = self.find_order(order_id).await?;
-        if current.is_some_and(|order| order.version == version) {
-            Ok(Finding::Compared)
-        } else {
-            Ok(Finding::Inconclusive)
-        }
-    }
-
-    async fn load(&self, read: &SaleRead<'_>) -> Result<Option<Box<Ours>>, Problem> {
-        let erp = self.erp.clone();
-        let reference = read.reference.to_owned();
-        let read_at = read.read_at;
-        let sale = read.sale.cloned();
-
-        self.read(move |db| {
-            let ours = Ours::load(db, &erp, &reference, sale.as_ref(), read_at)?;
-            Ok(ours.map(Box::new))
+        Ok(Findings {
+            ours,
+            comparison,
+            verdict,
         })
-        .await
-    }
-
-    async fn find_order(&self, order_id: OrderId) -> Result<Option<OrderRow>, Problem> {
-        let tenant_id = self.erp.tenant_id.clone();
-        self.read(move |db| order::find(db, &tenant_id, &order_id))
-            .await
     }
 
     /// Returns the issue that the action is or leads to.
@@ -130,7 +103,7 @@ impl Performer<'_> {
         &self,
         ours: &Ours,
         action: Action,
-        reason: Reason,
+        due: &DueCheck,
     ) -> Result<Option<Issue>, Problem> {
         let order = &ours.row;
         let order_id = &order.order_id;
@@ -166,7 +139,7 @@ impl Performer<'_> {
                 Ok(rejection.map(|rejection| not_recorded(&number, &rejection)))
             }
             Action::Track(number, tracking) => {
-                let rejection = self.track(ours, &number, tracking, reason).await?;
+                let rejection = self.track(ours, &number, tracking, due).await?;
                 Ok(rejection.map(|rejection| not_recorded(&number, &rejection)))
             }
         }
@@ -200,17 +173,20 @@ impl Performer<'_> {
         ours: &Ours,
         number: &str,
         tracking: Tracking,
-        reason: Reason,
+        due: &DueCheck,
     ) -> Result<Option<String>, Problem> {
-        let mut shipments = ours.shipments.iter();
+        let (tenant_id, order_id) = (self.erp.tenant_id.clone(), due.order_id.clone());
+        let load = move |db: &mut Db| shipment::of_orders(db, &tenant_id, &[&order_id]);
+        let mut shipments = self.read(load).await?.into_iter();
         let Some(known) = shipments.find(|known| known.external_shipment_id == number) else {
             return Ok(None);
         };
 
         // A client may have corrected the tracking number. Only a new change of the ERP's shipment
-        // overrules that correction.
+        // overrules that correction. An ERP without a poll does not say what has changed.
+        let may_have_changed = due.is_requested() || !connectors::is_polled(self.erp);
         let before: Shipment = order::read(&known.document).map_err(|error| error.problem(""))?;
-        if before.tracking_number.is_some() && reason != Reason::Goods {
+        if before.tracking_number.is_some() && !may_have_changed {
             return Ok(None);
         }
 
@@ -227,7 +203,7 @@ impl Performer<'_> {
     }
 
     /// Submits a command under a [derived key](derived_key). Returns the reason of a rejection,
-    /// which holds up nothing. A key in progress fails the poll, and the next poll tries again.
+    /// which holds up nothing. A key in progress fails the check, which is tried again.
     async fn submit<C: Command + Clone>(
         &self,
         name: &str,
@@ -244,7 +220,8 @@ impl Performer<'_> {
             ..request
         };
 
-        let rejection = match self.service.submit::<C>(&principal, &key, request).await? {
+        let service = self.lane.enter().await;
+        let rejection = match service.submit::<C>(&principal, &key, request).await? {
             // A command that had succeeded would not be planned again.
             Outcome::Expired(_) => return Ok(Some("It was rejected earlier.".to_owned())),
             Outcome::Replay { response, .. } => response.rejection(),
@@ -275,7 +252,7 @@ impl Performer<'_> {
         &self,
         query: impl FnOnce(&mut Db) -> Result<T, DbError> + Send + 'static,
     ) -> Result<T, Problem> {
-        let result = self.pools.reads.run(query).await;
+        let result = self.lane.read(query).await;
         result.map_err(|error| error.problem(""))
     }
 
@@ -283,7 +260,7 @@ impl Performer<'_> {
         &self,
         change: impl FnOnce(&mut Db) -> Result<T, DbError> + Send + 'static,
     ) -> Result<T, Problem> {
-        let result = self.pools.writes.run(change).await;
+        let result = self.lane.write(change).await;
         result.map_err(|error| error.problem(""))
     }
 }

@@ -1,10 +1,10 @@
-//! Decides which sales a poll reads, so that each change is read about once. No I/O and no clock:
-//! all times are those of the ERP.
+//! Decides which checks a poll makes due, so that each change is read about once. No I/O and no
+//! clock: all times are those of the ERP.
 //!
 //! Staff validate a delivery at 12:00:00. The poll at 12:00:20 finds a mark that it does not know,
-//! and reads the sale. The next twenty polls list the same mark, and read nothing.
+//! and has the sale read. The next twenty polls list the same mark, and do nothing.
 //!
-//! The poll at 12:10:20 reads the sale once more. An ERP dates a change by the start of its
+//! The poll at 12:10:20 has the sale read once more. An ERP dates a change by the start of its
 //! transaction, and Odoo shows that date only to the second. So a second transaction of 12:00:00
 //! may have changed the delivery after our read, and left its mark as it was. After [`OVERLAP`],
 //! that transaction must have ended.
@@ -26,24 +26,6 @@ pub(super) const OVERLAP: Duration = Duration::from_mins(10);
 /// again in the next poll, so that the second step of a script does not wait for [`OVERLAP`].
 const USUAL_TRANSACTION: Duration = Duration::from_secs(5);
 
-/// Why a sale is read. Of several reasons, the last in this list counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Reason {
-    /// Its figures may have changed.
-    Books,
-    /// Its goods or its status changed some time ago, and no poll is known to have read that.
-    MissedGoods,
-    /// Its goods or its status have just changed.
-    Goods,
-}
-
-/// A sale that is to be read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct DueSale {
-    pub(super) reference: String,
-    pub(super) reason: Reason,
-}
-
 /// The changes of one ERP that the poll knows, and the sales that it has yet to read for them.
 #[derive(Debug, Default)]
 pub(super) struct ReadingList {
@@ -55,20 +37,17 @@ pub(super) struct ReadingList {
 /// A sale whose last change is unread, or was read before its transaction must have ended.
 #[derive(Debug)]
 struct ChangedSale {
-    marks: Vec<Mark>,
     /// The date of the newest mark. One last read serves all marks.
     changed_at: Timestamp,
-    /// The reason that counts among all marks.
-    reason: Reason,
+    /// What counts among all marks.
+    concerns: Concerns,
     state: ReadState,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum ReadState {
-    /// Holds the reason that counts among the unread marks.
-    Unread(Reason),
-    /// The sale was read, but could not be compared with its order. So its marks are still unread.
-    Inconclusive(Reason),
+    /// Holds what counts among the unread marks.
+    Unread(Concerns),
     ReadAt(Timestamp),
 }
 
@@ -79,107 +58,74 @@ impl ReadingList {
     }
 
     /// Takes note of a change, unless it is known. One from before `missed_before` was due in an
-    /// earlier poll.
+    /// earlier poll. It counts like a change of the books, so that it holds up no shipment of today,
+    /// and overrules no tracking number that a client has corrected since.
     pub(super) fn add(&mut self, change: Change, missed_before: Timestamp) {
-        let Change {
-            mark,
-            references,
-            concerns,
-        } = change;
-        if !self.known.insert(mark.clone()) {
+        let changed_at = change.mark.changed_at;
+        if !self.known.insert(change.mark) {
             return;
         }
 
-        let reason = match concerns {
-            Concerns::Books => Reason::Books,
-            Concerns::Goods if mark.changed_at < missed_before => Reason::MissedGoods,
-            Concerns::Goods => Reason::Goods,
+        let concerns = if changed_at < missed_before {
+            Concerns::Books
+        } else {
+            change.concerns
         };
 
-        for reference in references {
+        for reference in change.references {
             let sale = self.sales.entry(reference).or_insert(ChangedSale {
-                marks: Vec::new(),
-                changed_at: mark.changed_at,
-                reason,
-                state: ReadState::Unread(reason),
+                changed_at,
+                concerns,
+                state: ReadState::Unread(concerns),
             });
-            sale.add(&mark, reason);
+
+            sale.changed_at = sale.changed_at.max(changed_at);
+            sale.concerns = sale.concerns.max(concerns);
+            sale.state = match sale.state {
+                ReadState::Unread(earlier) => ReadState::Unread(earlier.max(concerns)),
+                ReadState::ReadAt(_) => ReadState::Unread(concerns),
+            };
         }
     }
 
-    /// The sales to read at `now`. Repeated reads come last, and new changes before older ones, so
-    /// that neither a rate limit nor a backlog holds up today's shipments.
-    pub(super) fn due(&self, now: Timestamp) -> Vec<DueSale> {
-        let mut sales: Vec<(&String, &ChangedSale)> = self.sales.iter().collect();
-        sales.sort_by_key(|(reference, sale)| {
-            let was_read = !matches!(sale.state, ReadState::Unread(_));
+    /// The references of the sales that are to be read at `now` for this kind of change. Repeated
+    /// reads come last, and new changes before older ones.
+    pub(super) fn due(&self, now: Timestamp, concerns: Concerns) -> Vec<String> {
+        let mut due: Vec<(&String, &ChangedSale)> = self
+            .sales
+            .iter()
+            .filter(|(_, sale)| sale.reason_to_read(now) == Some(concerns))
+            .collect();
+        due.sort_by_key(|(reference, sale)| {
+            let was_read = matches!(sale.state, ReadState::ReadAt(_));
             (was_read, Reverse(sale.changed_at), *reference)
         });
 
-        let mut due = Vec::new();
-        for (reference, sale) in sales {
-            if let Some(reason) = sale.reason_to_read(now) {
-                let reference = reference.clone();
-                due.push(DueSale { reference, reason });
-            }
-        }
-        due
+        due.into_iter()
+            .map(|(reference, _)| reference.clone())
+            .collect()
     }
 
-    /// Takes note that a sale was read and compared, no earlier than `now`.
+    /// Takes note that the check of a sale is due, which sees to it that the sale is read and compared
+    /// no earlier than `now`.
     pub(super) fn note_read(&mut self, reference: &str, now: Timestamp) {
         if let Some(sale) = self.sales.get_mut(reference) {
             sale.state = ReadState::ReadAt(now);
         }
     }
 
-    /// Takes note that a sale was read, and has to be read again.
-    pub(super) fn note_inconclusive(&mut self, reference: &str) {
-        if let Some(sale) = self.sales.get_mut(reference)
-            && let ReadState::Unread(reason) = sale.state
-        {
-            sale.state = ReadState::Inconclusive(reason);
-        }
-    }
-
-    /// Ends a poll that has tried to read every due sale. No list goes back before `oldest_listed`
-    /// any more.
+    /// Ends a poll that has dealt with every due sale. No list goes back before `oldest_listed` any
+    /// more.
     pub(super) fn end_poll(&mut self, now: Timestamp, oldest_listed: Timestamp) {
-        let ended = self
-            .sales
-            .extract_if(|_, sale| sale.changed_at + OVERLAP <= now);
-
-        for (_, sale) in ended {
-            // This sale could not be compared yet, for example because a message to the ERP is
-            // still open. Without its marks, the hourly list brings it up again.
-            if sale.reason_to_read(now).is_some() {
-                for mark in &sale.marks {
-                    self.known.remove(mark);
-                }
-            }
-        }
-
+        self.sales.retain(|_, sale| now < sale.changed_at + OVERLAP);
         self.known.retain(|mark| mark.changed_at >= oldest_listed);
     }
 }
 
 impl ChangedSale {
-    fn add(&mut self, mark: &Mark, reason: Reason) {
-        self.marks.push(mark.clone());
-        self.changed_at = self.changed_at.max(mark.changed_at);
-        self.reason = self.reason.max(reason);
-
-        self.state = match self.state {
-            ReadState::Unread(earlier) | ReadState::Inconclusive(earlier) => {
-                ReadState::Unread(earlier.max(reason))
-            }
-            ReadState::ReadAt(_) => ReadState::Unread(reason),
-        };
-    }
-
-    fn reason_to_read(&self, now: Timestamp) -> Option<Reason> {
+    fn reason_to_read(&self, now: Timestamp) -> Option<Concerns> {
         let read_at = match self.state {
-            ReadState::Unread(reason) | ReadState::Inconclusive(reason) => return Some(reason),
+            ReadState::Unread(concerns) => return Some(concerns),
             ReadState::ReadAt(read_at) => read_at,
         };
 
@@ -187,7 +133,7 @@ impl ChangedSale {
         let committed_by = self.changed_at + OVERLAP;
         let is_last_read_due = read_at < committed_by && committed_by <= now;
 
-        (was_read_at_once || is_last_read_due).then_some(self.reason)
+        (was_read_at_once || is_last_read_due).then_some(self.concerns)
     }
 }
 
@@ -216,7 +162,7 @@ mod tests {
 
     /// Polls every 30 seconds for an hour, from second 20 on. Each change becomes visible at the
     /// second beside it. Returns when a sale was read, and why.
-    fn reads(changes: &[(i64, Change)], can_compare: bool) -> Vec<(i64, Reason)> {
+    fn reads(changes: &[(i64, Change)]) -> Vec<(i64, Concerns)> {
         let mut list = ReadingList::default();
         let mut reads = Vec::new();
 
@@ -228,12 +174,10 @@ mod tests {
                 }
             }
 
-            for sale in list.due(at(now)) {
-                reads.push((now, sale.reason));
-                if can_compare {
-                    list.note_read(&sale.reference, at(now));
-                } else {
-                    list.note_inconclusive(&sale.reference);
+            for concerns in [Concerns::Goods, Concerns::Books] {
+                for reference in list.due(at(now), concerns) {
+                    reads.push((now, concerns));
+                    list.note_read(&reference, at(now));
                 }
             }
             list.end_poll(at(now), since);
@@ -248,8 +192,8 @@ mod tests {
         let shipped = change("a", 0, Concerns::Goods);
 
         assert_eq!(
-            reads(&[(0, shipped)], true),
-            [(20, Reason::Goods), (620, Reason::Goods)]
+            reads(&[(0, shipped)]),
+            [(20, Concerns::Goods), (620, Concerns::Goods)]
         );
     }
 
@@ -257,7 +201,7 @@ mod tests {
     fn a_sale_that_was_read_at_once_is_read_again_in_the_next_poll() {
         let paid = change("a", 19, Concerns::Books);
 
-        let seconds: Vec<i64> = reads(&[(19, paid)], true)
+        let seconds: Vec<i64> = reads(&[(19, paid)])
             .into_iter()
             .map(|(second, _)| second)
             .collect();
@@ -271,11 +215,11 @@ mod tests {
         let invoiced = change("a", 60, Concerns::Books);
 
         assert_eq!(
-            reads(&[(0, shipped), (60, invoiced)], true),
+            reads(&[(0, shipped), (60, invoiced)]),
             [
-                (20, Reason::Goods),
-                (80, Reason::Books),
-                (680, Reason::Goods)
+                (20, Concerns::Goods),
+                (80, Concerns::Books),
+                (680, Concerns::Goods)
             ]
         );
     }
@@ -285,52 +229,25 @@ mod tests {
         let slow = change("a", 0, Concerns::Goods);
         let invoiced = change("a", 60, Concerns::Books);
 
-        assert!(reads(&[(300, slow), (60, invoiced)], true).contains(&(320, Reason::Goods)));
+        assert!(reads(&[(300, slow), (60, invoiced)]).contains(&(320, Concerns::Goods)));
     }
 
     #[test]
-    fn a_sale_that_cannot_be_compared_is_tried_in_each_poll_of_the_overlap() {
-        let shipped = change("a", 0, Concerns::Goods);
-
-        let reads = reads(&[(0, shipped)], false);
-
-        assert_eq!(reads.len(), 21);
-        assert_eq!(reads.last(), Some(&(620, Reason::Goods)));
-    }
-
-    #[test]
-    fn the_hourly_list_brings_up_only_what_was_never_compared() {
+    fn a_missed_shipment_is_no_longer_urgent() {
         let mut list = ReadingList::default();
-        let changes = ["compared", "waiting"].map(|name| change(name, 0, Concerns::Goods));
-        for change in changes.clone() {
-            list.add(change, at(0));
-        }
-        list.note_read("compared", at(HOUR));
-        list.end_poll(at(HOUR), at(0));
+        list.add(change("missed", 0, Concerns::Goods), at(HOUR));
 
-        for change in changes {
-            list.add(change, at(HOUR));
-        }
-
-        let waiting = DueSale {
-            reference: "waiting".to_owned(),
-            reason: Reason::MissedGoods,
-        };
-        assert_eq!(list.due(at(2 * HOUR)), [waiting]);
+        assert_eq!(list.due(at(HOUR), Concerns::Books), ["missed"]);
     }
 
     #[test]
     fn the_newest_unread_change_comes_first() {
         let mut list = ReadingList::default();
-        for (reference, second) in [("old", 0), ("new", 10), ("read", 20), ("tried", 30)] {
+        for (reference, second) in [("old", 0), ("new", 10), ("read", 20)] {
             list.add(change(reference, second, Concerns::Goods), at(0));
         }
         list.note_read("read", at(20));
-        list.note_inconclusive("tried");
 
-        let due = list.due(at(50));
-
-        let references: Vec<&str> = due.iter().map(|sale| sale.reference.as_str()).collect();
-        assert_eq!(references, ["new", "old", "tried", "read"]);
+        assert_eq!(list.due(at(50), Concerns::Goods), ["new", "old", "read"]);
     }
 }

@@ -1,82 +1,131 @@
-//! When an order is checked again, if its ERP lists no changes. No I/O and no clock.
+//! When an order is checked again, if nothing makes its check due earlier. No I/O and no clock.
 //!
 //! An order is exported at 12:00, and checked at once. Each later check waits as long as the order
-//! has been unchanged: until 12:01, 12:02, 12:04, 12:08 and so on. A message, or a request of the
-//! ERP, makes the check due earlier.
+//! has been unchanged: until 12:01, 12:02, 12:04, 12:08 and so on, up to a limit. Once the order is
+//! settled the waits triple, so it is checked ten more times in its 30 days.
+//!
+//! A polled ERP says itself when a sale has changed. Its routine checks only find what it does not
+//! list, such as a deleted sale, so they begin after a day.
 
 use std::time::Duration;
 
+use order_service::db::Timestamp;
 use order_service::orders::rows::order_check::RECENT;
 
-/// The shortest wait between two routine checks.
-const SHORTEST: Duration = Duration::from_mins(1);
+const MINUTE: Duration = Duration::from_mins(1);
+const HOUR: Duration = Duration::from_hours(1);
+const DAY: Duration = Duration::from_hours(24);
 
 /// The longest wait of an order that differs, whose messages are open, or whose check has failed.
-pub(super) const SOON: Duration = Duration::from_mins(15);
+const SOON: Duration = Duration::from_mins(15);
 
-/// The longest wait of a recent order whose goods have yet to ship.
-const HOURLY: Duration = Duration::from_hours(1);
-
-/// The longest wait of any order that is still checked.
-pub(super) const DAILY: Duration = Duration::from_hours(24);
-
-/// The wait after the first failure of a check.
-const FIRST_RETRY: Duration = Duration::from_secs(1);
+/// The first wait of a settled order.
+const FIRST_SETTLED: Duration = Duration::from_mins(5);
 
 /// What a check has left to be watched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Watch {
     /// The order differs, or has open messages.
     Problem,
-    /// A later report will list a shipment.
+    /// Only a later check will find the order's shipment.
     OpenGoods,
-    /// Nothing is expected, but staff can still change the sale.
-    Nothing,
+    /// The sale has a draft document. Staff can delete it, and it can wait until the quarter ends.
+    Draft,
+    /// The order has an open issue, or it has not shipped and no routine check has to find out when.
+    Open,
+    /// The order has shipped, or never will. Staff can still change its sale.
+    Settled,
 }
 
-/// The wait until the next check of an order that has not changed for this long. `None` means that
-/// the order is checked only if it changes, or if the ERP asks.
+/// The wait until the next check of an order that has not changed for this long, if its ERP is not
+/// polled. `None` means that the order gets no more routine checks.
 pub(super) fn wait(watch: Watch, unchanged_for: Duration) -> Option<Duration> {
     let is_recent = unchanged_for < RECENT;
 
     let longest = match watch {
         Watch::Problem => SOON,
-        Watch::OpenGoods if is_recent => HOURLY,
-        Watch::Nothing if !is_recent => return None,
-        Watch::OpenGoods | Watch::Nothing => DAILY,
+        Watch::OpenGoods if is_recent => HOUR,
+        Watch::Open if !is_recent => return None,
+        Watch::OpenGoods | Watch::Draft | Watch::Open => DAY,
+        Watch::Settled => {
+            return while_recent((2 * unchanged_for).max(FIRST_SETTLED), unchanged_for);
+        }
     };
-    Some(unchanged_for.clamp(SHORTEST, longest))
+    Some(unchanged_for.clamp(MINUTE, longest))
 }
 
-/// The wait until a check is tried again that has been failing for this long.
-pub(super) fn wait_after_failure(failing_for: Duration) -> Duration {
-    failing_for.clamp(FIRST_RETRY, SOON)
+/// The same, if its ERP is polled. A check is never performed before the next poll.
+pub(super) fn wait_if_polled(watch: Watch, unchanged_for: Duration) -> Option<Duration> {
+    match watch {
+        Watch::Problem => Some(unchanged_for.min(SOON)),
+        Watch::Draft => Some(DAY),
+        Watch::OpenGoods | Watch::Open => while_recent(DAY, unchanged_for),
+        Watch::Settled => while_recent((unchanged_for / 2).max(DAY), unchanged_for),
+    }
+}
+
+/// Shortens a wait, so that the last check comes when the order ceases to be [`RECENT`].
+fn while_recent(wait: Duration, unchanged_for: Duration) -> Option<Duration> {
+    let rest = RECENT.saturating_sub(unchanged_for);
+    (!rest.is_zero()).then(|| wait.min(rest))
+}
+
+/// The wait until a check is tried again. After its first failure, that is in the next round.
+pub(super) fn wait_after_failure(failing_since: Timestamp, now: Timestamp) -> Duration {
+    time_since(failing_since, now).min(SOON)
+}
+
+/// Zero if the clock was put back.
+pub(super) fn time_since(earlier: Timestamp, now: Timestamp) -> Duration {
+    (now - earlier).to_std().unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn the_wait_grows_with_the_age_of_the_last_change() {
-        const DAY: u64 = 24 * 60;
+    /// In minutes.
+    const DAYS: u64 = 24 * 60;
 
+    #[test]
+    fn open_orders_and_problems_are_checked_at_least_so_often() {
         // All times are in minutes.
-        for (watch, unchanged_for, expected) in [
-            (Watch::Nothing, 0, Some(1)),
-            (Watch::Nothing, 200, Some(200)),
-            (Watch::Nothing, 29 * DAY, Some(DAY)),
-            (Watch::Nothing, 30 * DAY, None),
-            (Watch::OpenGoods, 8, Some(8)),
-            (Watch::OpenGoods, 200, Some(60)),
-            (Watch::OpenGoods, 400 * DAY, Some(DAY)),
-            (Watch::Problem, 400 * DAY, Some(15)),
+        for (watch, unchanged_for, unpolled, polled) in [
+            (Watch::Open, 0, Some(1), Some(DAYS)),
+            (Watch::Open, 200, Some(200), Some(DAYS)),
+            (Watch::Open, 29 * DAYS, Some(DAYS), Some(DAYS)),
+            (Watch::Open, 30 * DAYS, None, None),
+            (Watch::OpenGoods, 8, Some(8), Some(DAYS)),
+            (Watch::OpenGoods, 200, Some(60), Some(DAYS)),
+            (Watch::OpenGoods, 400 * DAYS, Some(DAYS), None),
+            (Watch::Draft, 400 * DAYS, Some(DAYS), Some(DAYS)),
+            (Watch::Problem, 400 * DAYS, Some(15), Some(15)),
         ] {
+            let age = Duration::from_mins(unchanged_for);
             assert_eq!(
-                wait(watch, Duration::from_mins(unchanged_for)),
-                expected.map(Duration::from_mins),
+                [wait(watch, age), wait_if_polled(watch, age)],
+                [unpolled, polled].map(|minutes| minutes.map(Duration::from_mins)),
                 "{watch:?} after {unchanged_for} minutes"
             );
         }
+    }
+
+    #[test]
+    fn a_settled_order_is_checked_about_ten_times_in_its_30_days() {
+        let checks = |wait: fn(Watch, Duration) -> Option<Duration>| {
+            let mut minutes = Vec::new();
+            let mut age = Duration::ZERO;
+            while let Some(next) = wait(Watch::Settled, age) {
+                age += next;
+                minutes.push(age.as_secs() / 60);
+            }
+            minutes
+        };
+
+        let tripling = [5, 15, 45, 135, 405, 1_215, 3_645, 10_935, 32_805, 30 * DAYS];
+        assert_eq!(checks(wait), tripling);
+
+        let polled = checks(wait_if_polled);
+        assert_eq!((polled.len(), polled[0], polled[8]), (9, DAYS, 30 * DAYS));
     }
 }

@@ -1,71 +1,138 @@
-//! The schedule and the cursor of the ERP poll. Both are stored in the connection's row, so only
-//! one process polls at a time, and any process can continue from the cursor.
+//! When an ERP gets its next round, the cursor of its poll, and the error of its last round. All are
+//! stored in the connection's row, so an ERP is asked equally often with any number of processes, and
+//! any process can continue from the cursor.
 
 use std::time::Duration;
 
 use diesel::prelude::*;
+use order_service::connections::connection::outcome::storable;
 use order_service::connections::connection::{Connection, Destination, REWIND};
+use order_service::connections::connectors;
 use order_service::db::schema::connections::{
     destination, kind, next_poll_at, paused_at, poll_error, polled_until, table, tenant_id,
 };
-use order_service::db::{Db, DbError, Timestamp};
+use order_service::db::{Db, DbError, Timestamp, Unprepared};
 use order_service::id::TenantId;
 use order_service::on_db;
 
-/// How often an ERP is polled.
-const INTERVAL: Duration = Duration::from_secs(30);
+use super::due_checks;
 
-/// A poll that is scheduled more than two intervals ahead is due, too: the clock has jumped back
-/// since it was scheduled.
+/// How often an ERP is polled for its changes.
+const POLL_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The shortest time between two rounds of an ERP that is not polled.
+const ROUND_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The longest pause that an ERP can ask for. A round that is scheduled further ahead is due,
+/// because the clock has jumped back since.
+const MAX_PAUSE: Duration = Duration::from_mins(1);
+
+/// The time from the start of an ERP's round until its next round may start.
+#[must_use]
+pub fn interval(erp: &Connection) -> Duration {
+    if connectors::is_polled(erp) {
+        POLL_INTERVAL
+    } else {
+        ROUND_INTERVAL
+    }
+}
+
 #[diesel::dsl::auto_type(no_type_alias)]
-pub(super) fn is_due(now: Timestamp) -> _ {
-    let too_far: Timestamp = now + 2 * INTERVAL;
+fn is_due(now: Timestamp) -> _ {
+    let too_far: Timestamp = now + MAX_PAUSE + POLL_INTERVAL;
     next_poll_at
         .is_null()
         .or(next_poll_at.le(now))
         .or(next_poll_at.gt(too_far))
 }
 
-/// The connections to ERPs of these kinds whose poll is due.
-pub fn due(db: &mut Db, kinds: &[&str]) -> Result<Vec<Connection>, DbError> {
-    let now = db.now()?;
-    let all = table
-        .filter(destination.eq(Destination::Erp))
-        .filter(kind.eq_any(kinds))
-        .filter(is_due(now));
-    let all = all.filter(paused_at.is_null());
-    Ok(on_db!(db, conn => all.select(Connection::as_select()).load(conn))?)
+/// The ERPs whose round may start, and that are polled or have a due check.
+pub fn due(db: &mut Db, now: Timestamp) -> Result<Vec<Connection>, DbError> {
+    let polled_kinds: Vec<&str> = connectors::drivers()
+        .iter()
+        .filter(|driver| driver.is_polled())
+        .map(|driver| driver.name())
+        .collect();
+    let with_due_checks = due_checks::tenants(db, now)?;
+
+    let mut erps: Vec<Connection> = order_service::db::of_all_tenants(db, |db, only| {
+        Ok(on_db!(db, conn => {
+            let mut due = table
+                .filter(destination.eq(Destination::Erp))
+                .filter(kind.eq_any(&polled_kinds).or(tenant_id.eq_any(&with_due_checks)))
+                .filter(paused_at.is_null())
+                .filter(is_due(now))
+                .select(Connection::as_select())
+                .into_boxed();
+            if let Some(only) = only {
+                due = due.filter(tenant_id.eq(only));
+            }
+            Unprepared(due).load(conn)
+        })?)
+    })?;
+
+    erps.retain(connectors::is_checked);
+    Ok(erps)
 }
 
-/// Claims a due poll. Returns its cursor and the database time, or `None` if another process was
-/// first. The first poll starts at the current time, so that customers are not notified of old
-/// shipments.
-pub fn begin(db: &mut Db, erp: &Connection) -> Result<Option<(Timestamp, Timestamp)>, DbError> {
-    let now = db.now()?;
-    let since = match erp.polled_until {
-        Some(until) if until > now + INTERVAL => now - REWIND,
+/// Where the poll that begins `now` continues. The first poll starts at the current time, so that
+/// customers are not notified of old shipments. `None` if the ERP is not polled.
+#[must_use]
+pub fn cursor(erp: &Connection, now: Timestamp) -> Option<Timestamp> {
+    if !connectors::is_polled(erp) {
+        return None;
+    }
+
+    Some(match erp.polled_until {
+        Some(until) if until > now + POLL_INTERVAL => now - REWIND,
         until => until.unwrap_or(now).min(now),
-    };
-    let claimed = on_db!(db, conn => diesel::update(table.find((&erp.tenant_id, Destination::Erp)).filter(is_due(now)))
+    })
+}
+
+/// Claims a round, and stores the [`cursor`] of its poll. Returns `false` if another process was
+/// first.
+pub fn claim(db: &mut Db, erp: &Connection, now: Timestamp) -> Result<bool, DbError> {
+    let row = table.find((&erp.tenant_id, Destination::Erp));
+
+    let claimed = on_db!(db, conn => diesel::update(row.filter(is_due(now)))
         // If the cursor was rewound since `erp` was read, the next tick picks up the new value.
         .filter(polled_until.is_null().or(polled_until.ge(erp.polled_until)))
-        .set((next_poll_at.eq(now + INTERVAL), polled_until.eq(since)))
+        .set((next_poll_at.eq(now + interval(erp)), polled_until.eq(cursor(erp, now))))
         .execute(conn))?;
-    Ok((claimed == 1).then_some((since, now)))
+    Ok(claimed == 1)
 }
 
-/// Advances the cursor from `since` to `until`, and stores or clears the poll's error. Does nothing
-/// if the cursor was rewound meanwhile.
-pub fn end(
+/// Advances the cursor from `since` to `until`. Does nothing if the cursor was rewound meanwhile.
+pub fn advance(
     db: &mut Db,
     erp: &Connection,
     since: Timestamp,
     until: Timestamp,
-    error: Option<&str>,
 ) -> Result<(), DbError> {
-    on_db!(db, conn => diesel::update(table.find((&erp.tenant_id, Destination::Erp)).filter(kind.eq(&erp.kind)))
+    let row = table.find((&erp.tenant_id, Destination::Erp));
+
+    on_db!(db, conn => diesel::update(row.filter(kind.eq(&erp.kind)))
         .filter(polled_until.eq(since))
-        .set((polled_until.eq(until), poll_error.eq(error.map(order_service::connections::connection::outcome::storable))))
+        .set(polled_until.eq(until))
+        .execute(conn))?;
+    Ok(())
+}
+
+/// Stores or clears the error of a round, and lets the next round wait for at least `pause`.
+pub fn end(
+    db: &mut Db,
+    erp: &Connection,
+    error: Option<&str>,
+    pause: Duration,
+) -> Result<(), DbError> {
+    let mut next_round = None;
+    if pause > interval(erp) {
+        next_round = Some(next_poll_at.eq(db.now()? + pause.min(MAX_PAUSE)));
+    }
+
+    let row = table.find((&erp.tenant_id, Destination::Erp));
+    on_db!(db, conn => diesel::update(row.filter(kind.eq(&erp.kind)))
+        .set((poll_error.eq(error.map(storable)), next_round))
         .execute(conn))?;
     Ok(())
 }

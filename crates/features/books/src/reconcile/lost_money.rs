@@ -5,6 +5,7 @@
 //! only if exactly that amount is missing.
 
 use connector::erp::{Notice, RefundNotice};
+use diesel::prelude::*;
 use ledger::comparison::{Comparison, DifferenceKind, RecordedPayment};
 use ledger::sale::{
     DocumentOrigin, MoneyBooking, MoneyOrigin, MoneyStatus, Sale, SaleMoney, payout_name,
@@ -13,13 +14,16 @@ use ledger::{Ledger, RefundEntry};
 use model::payment::Payment;
 use order_service::access::audit_log::{self, Entry};
 use order_service::connections::shop::OrderKey;
+use order_service::db::schema::outbox;
 use order_service::db::{self, Db, DbError, Timestamp};
 use order_service::id::TenantId;
 use order_service::issues::{IssueCode, IssueState};
+use order_service::on_db;
 use order_service::orders::lifecycle::{self, ErpBacklog, Sender};
 use order_service::orders::money_issues::format_money;
 use order_service::orders::rows::order::{self, OrderRow};
 use order_service::orders::rows::payment;
+use order_service::outbox::{Kind, State};
 use rust_decimal::Decimal;
 
 use super::CLIENT_ID;
@@ -41,6 +45,11 @@ pub(super) struct LostMoney {
 impl LostMoney {
     /// The money that explains the differences in `comparison`. `None` if no lost money does.
     pub(super) fn find(sale: &Sale, ours: &Ours, comparison: &Comparison) -> Option<LostMoney> {
+        // A dead letter may be the very money that is missing.
+        if ours.backlog != ErpBacklog::Empty {
+            return None;
+        }
+
         let mut payments = lost_payments(sale, &ours.facts, comparison);
         let mut refunds = lost_refunds(sale, &ours.facts.ledger, comparison);
 
@@ -85,7 +94,7 @@ impl LostMoney {
     }
 
     /// Queues the payments and then the refunds. Returns `false`, and writes nothing, if the order
-    /// or its messages have changed since the sale was read. A second run therefore sends nothing.
+    /// has changed, or money was queued, since the sale was read. A second run therefore sends nothing.
     pub(super) fn resend(
         &self,
         db: &mut Db,
@@ -96,8 +105,7 @@ impl LostMoney {
             let Some(row) = order::lock(db, tenant_id, &self.row.order_id)? else {
                 return Ok(false);
             };
-            let backlog = lifecycle::backlog(db, tenant_id, &row, self.read_at)?;
-            if row.version != self.row.version || backlog != ErpBacklog::Empty {
+            if row.version != self.row.version || self.was_money_queued(db, tenant_id)? {
                 return Ok(false);
             }
 
@@ -128,6 +136,20 @@ impl LostMoney {
             audit_log::record(db, &entry)?;
             Ok(true)
         })
+    }
+
+    /// Other messages do not count, because the check that has found the loss may have queued a
+    /// warning for the warehouse, or a bookkeeping request.
+    fn was_money_queued(&self, db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbError> {
+        let unread: Vec<Kind> = on_db!(db, conn => outbox::table
+            .filter(outbox::tenant_id.eq(tenant_id))
+            .filter(outbox::order_id.eq(&self.row.order_id))
+            .filter(outbox::state.eq_any(State::open()).or(outbox::created_at.gt(self.read_at)))
+            .select(outbox::kind)
+            .load(conn))?;
+
+        let is_money = |kind: &Kind| matches!(kind, Kind::Erp(of_erp) if of_erp.is_money());
+        Ok(unread.iter().any(is_money))
     }
 
     /// Returns the ids of the new operations.

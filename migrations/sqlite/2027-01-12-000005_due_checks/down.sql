@@ -1,0 +1,1 @@
+DROP INDEX order_checks_of_all_tenants;
