@@ -110,6 +110,22 @@ fn a_claim_of_an_older_version_is_replayed() {
 }
 
 #[test]
+fn a_request_that_was_accepted_is_replayed_although_its_body_is_invalid_today() {
+    let (_home, mut db) = database();
+    let below_its_line = r#"{"customerId":"c","items":[{"sku":"A","qty":2,"total":20}],
+        "currency":"EUR","totals":{"gross":1}}"#;
+    assert!(CreateOrder::parse(&intent(below_its_line)).is_err());
+
+    let first = first(send(&mut db, ORDER));
+    rewrite_fingerprint(&mut db, Fingerprint::of(&intent(below_its_line)).as_str());
+
+    match send(&mut db, below_its_line) {
+        Ok(Outcome::Replay { response, .. }) => assert_eq!(response, first),
+        other => panic!("a stricter rule must not reach a retry, got {other:?}"),
+    }
+}
+
+#[test]
 fn a_different_payload_conflicts_with_a_claim_of_an_older_version() {
     let (_home, mut db) = database();
     first(send(&mut db, ORDER));

@@ -33,6 +33,8 @@ type Name = Text<0, 255>;
 /// Narrower limits depend on the line's kind and the currency, and are cross-field rules.
 type Amount = SignedDecimal<15, 6>;
 type Quantity = PositiveDecimal<9, 6>;
+/// A tax rate in percent.
+type Rate = UnsignedDecimal<3, 6>;
 
 crate::body! {
     /// An order as a shop submits it.
@@ -48,8 +50,8 @@ crate::body! {
         items: List<OrderLine, 1, MAX_LINES>,
         /// Whether `unitPrice` and `total` of the lines include tax.
         prices_include_tax: bool = false,
-        /// The shop's totals. They are never recomputed, but are checked against the lines if every
-        /// line has a `total`.
+        /// The shop's totals. They are never recomputed, but are checked against the lines and their
+        /// taxes if every line has a price. Without tax data, `gross` may exceed net prices.
         totals: Option<Totals>,
         /// Informational: the line totals already include the discounts.
         discounts: List<Discount, 0, 1_000>,
@@ -140,7 +142,7 @@ crate::body! {
     /// A tax on a line.
     pub struct Tax {
         /// The rate in percent: 23 is 23 %.
-        rate: Option<UnsignedDecimal<3, 6>>,
+        rate: Option<Rate>,
         /// The amount of tax on the line.
         amount: Option<Amount>,
         /// The tax category, such as the code list UN/ECE 5305.

@@ -224,7 +224,7 @@ fn unmappable_line_is_rejected_with_its_number() {
     let foreign = order(r#"{"customerId":"c","currency":"CZK","items":[{"sku":"TEE","qty":1}]}"#);
     let reply = "item 1: it has no price, and the ERP's price is in EUR".to_owned();
     assert_eq!(mapped(&foreign), Err(Failure::Rejected(reply)));
-    let header = r#"{"customerId":"c","currency":"EUR","items":[{"sku":"TEE","qty":1,"unitPrice":"1"}],"totals":{"tax":"0.19"}}"#;
+    let header = r#"{"customerId":"c","currency":"EUR","items":[{"sku":"TEE","qty":1}],"totals":{"tax":"0.19"}}"#;
     let reply = "the order's totals include tax, but its lines have none".to_owned();
     assert_eq!(mapped(&order(header)), Err(Failure::Rejected(reply)));
     let hidden = order(r#"{"customerId":"c","currency":"EUR","items":[{"sku":"HIDDEN","qty":1}]}"#);

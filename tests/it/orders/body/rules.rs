@@ -261,8 +261,11 @@ fn totals_agree_with_the_lines_within_one_minor_unit_a_line() {
             r#"{"net":"15","tax":"3.45","gross":"18.5","rounding":"-0.05"}"#,
             &["/totals/gross TotalsDiffer"],
         ),
-        (false, r#"{"gross":"99"}"#, &NONE),
-        (false, r#"{"net":"15","gross":"99"}"#, &NONE),
+        (
+            false,
+            r#"{"net":"15","gross":"99"}"#,
+            &["/totals/gross TotalsDiffer"],
+        ),
         (true, r#"{"gross":"15.00"}"#, &NONE),
         (true, r#"{"gross":"14.98"}"#, &NONE),
         (
@@ -287,6 +290,51 @@ fn totals_agree_with_the_lines_within_one_minor_unit_a_line() {
             expected,
             "{including_tax} {totals}"
         );
+    }
+}
+
+#[test]
+#[rustfmt::skip]
+fn a_gross_total_must_fit_net_prices_and_their_stated_taxes() {
+    let untaxed = r#"{"sku":"A","qty":2,"total":20}"#;
+    let by_amount = r#"{"sku":"A","qty":2,"total":20,"taxes":[{"amount":"3.80"}]}"#;
+    let by_rate = r#"{"sku":"A","qty":2,"total":20,"taxes":[{"rate":19}]}"#;
+    let by_category = r#"{"sku":"A","qty":2,"total":20,"taxes":[{"category":"S"}]}"#;
+    let by_unit_price = r#"{"sku":"A","qty":200,"priceBaseQty":100,"unitPrice":10,"taxes":[{"rate":19}]}"#;
+    let many_pieces = r#"{"sku":"A","qty":300,"total":249,"taxes":[{"rate":19}]}"#;
+    let with_shipping = &format!(r#"{by_amount},{{"kind":"shipping","qty":1,"total":5}}"#);
+    let with_gift_card = &format!(r#"{by_amount},{{"kind":"gift_card","qty":1,"total":-10}}"#);
+    let set = r#"{"lineId":"1","sku":"A","qty":1,"total":20},{"parentLineId":"1","sku":"B","qty":1}"#;
+    let huge = r#"{"sku":"A","qty":999999999,"priceBaseQty":"0.000001","unitPrice":999999999999999}"#;
+
+    let cases: [(&str, &str, &str, bool); 21] = [
+        ("the tax is on top", by_amount, r#""gross":"23.80""#, true),
+        ("a cent of rounding", by_amount, r#""gross":"23.81""#, true),
+        ("two cents", by_amount, r#""gross":"23.82""#, false),
+        ("cash rounding", by_amount, r#""gross":24,"rounding":"0.20""#, true),
+        ("`pricesIncludeTax` is forgotten", by_amount, r#""gross":20"#, false),
+        ("also beside the total tax", by_amount, r#""tax":"3.80","gross":20"#, false),
+        ("also with a rate alone", by_rate, r#""gross":20"#, false),
+        ("also with a unit price alone", by_unit_price, r#""gross":20"#, false),
+        ("the rate gives the tax", by_rate, r#""gross":"23.80""#, true),
+        ("the unit price gives the line's", by_unit_price, r#""gross":"23.80""#, true),
+        ("the shop rounds the tax of each piece", many_pieces, r#""gross":297"#, true),
+        ("which does not explain a forgotten tax", many_pieces, r#""gross":249"#, false),
+        ("net and tax are each a cent too high", by_amount, r#""net":"20.01","tax":"3.81","gross":"23.82""#, true),
+        ("a line without taxes has none", with_shipping, r#""gross":"28.80""#, true),
+        ("a gift card pays a part", with_gift_card, r#""gross":"13.80""#, true),
+        ("without tax data, the rest may be tax", untaxed, r#""gross":99"#, true),
+        ("but no tax explains less", untaxed, r#""gross":1"#, false),
+        ("a total tax of zero is tax data", untaxed, r#""tax":0,"gross":99"#, false),
+        ("a category is not", by_category, r#""gross":99"#, true),
+        ("a part of a set needs no price", set, r#""gross":1"#, false),
+        ("a price that cannot be held is unknown", huge, r#""gross":1"#, true),
+    ];
+
+    for (case, lines, totals, is_accepted) in cases {
+        let order = format!(r#"{{"customerId":"c","currency":"EUR","items":[{lines}],"totals":{{{totals}}}}}"#);
+        let expected: &[&str] = if is_accepted { &[] } else { &["/totals/gross TotalsDiffer"] };
+        assert_eq!(violations(&order), expected, "{case}");
     }
 }
 
@@ -327,9 +375,9 @@ fn the_senders_total_is_kept_and_never_recomputed() {
 }
 
 #[test]
-fn totals_are_compared_only_where_every_line_has_a_total() {
+fn totals_are_compared_only_where_every_line_has_a_price() {
     let totals = r#""totals":{"net":"99","tax":"99","gross":"1"}"#;
-    assert_eq!(violations(&order_with(totals)), NONE, "no line has a total");
+    assert_eq!(violations(&order_with(totals)), NONE, "no line has a price");
     let one_of_two = format!(
         r#"{{"customerId":"c","currency":"EUR","items":[{{"sku":"A","qty":1,"total":1}},{{"sku":"A","qty":1}}],{totals}}}"#
     );
@@ -339,7 +387,7 @@ fn totals_are_compared_only_where_every_line_has_a_total() {
 }
 
 #[test]
-fn a_line_without_taxes_has_none_and_a_tax_without_an_amount_is_unknown() {
+fn the_total_tax_is_that_of_the_lines_amounts_or_rates() {
     let order = |taxes: &str| {
         violations(&format!(
             r#"{{"customerId":"c","currency":"EUR","items":[{{"sku":"A","qty":1,"total":10{taxes}}}],"totals":{{"tax":"2.30"}}}}"#
@@ -348,6 +396,11 @@ fn a_line_without_taxes_has_none_and_a_tax_without_an_amount_is_unknown() {
     assert_eq!(order(""), ["/totals/tax TotalsDiffer"]);
     assert_eq!(order(r#","taxes":[]"#), ["/totals/tax TotalsDiffer"]);
     assert_eq!(order(r#","taxes":[{"rate":23}]"#), NONE);
+    assert_eq!(
+        order(r#","taxes":[{"rate":19}]"#),
+        ["/totals/tax TotalsDiffer"]
+    );
+    assert_eq!(order(r#","taxes":[{"category":"S"}]"#), NONE);
     assert_eq!(
         order(r#","taxes":[{"rate":20,"amount":2},{"rate":3,"amount":"0.3"}]"#),
         NONE
