@@ -11,6 +11,7 @@ use diesel::sql_types::{Nullable, Text, Timestamp};
 use model::json;
 use model::money::exact;
 use model::order::{LineKind, OrderLine, diff};
+use rust_decimal::Decimal;
 
 use super::Quantity;
 use crate::db::{self, Db, DbError};
@@ -79,6 +80,14 @@ struct Line {
     document: String,
 }
 
+impl Line {
+    /// What the line takes from the stock. That is nothing if it only repeats its parent.
+    fn quantity(&self) -> Result<Decimal, DbError> {
+        exact(&self.qty)
+            .ok_or_else(|| DbError::Bug("the quantity of a stored line is not a number".to_owned()))
+    }
+}
+
 fn load(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -111,13 +120,16 @@ fn added_by_dead_letter_amendments(
             continue;
         };
         let changes = diff::between(&old, &new);
-        for line in new
-            .items
-            .into_iter()
-            .filter(|line| line.kind == LineKind::Product)
-        {
-            let qty = changes.iter().map(|change| change.added_to(&line)).sum();
-            added.push(OrderLine { qty, ..line });
+        for line in &new.items {
+            if line.kind != LineKind::Product || new.repeats_parent(line) {
+                continue;
+            }
+
+            let qty = changes.iter().map(|change| change.added_to(line)).sum();
+            added.push(OrderLine {
+                qty,
+                ..line.clone()
+            });
         }
     }
     Ok(added)
@@ -131,7 +143,10 @@ pub(super) fn lines(
 ) -> Result<Vec<OrderLine>, DbError> {
     let mut lines = added_by_dead_letter_amendments(db, tenant_id, None)?;
     for line in load(db, tenant_id, since, None)? {
-        lines.push(order::read(&line.document)?);
+        lines.push(OrderLine {
+            qty: line.quantity()?,
+            ..order::read(&line.document)?
+        });
     }
     Ok(lines)
 }
@@ -151,11 +166,9 @@ pub(super) fn sums(
             *sum = sum.plus(qty);
         }
     };
-    for Line { sku, qty, .. } in load(db, tenant_id, since, except)? {
-        let qty = exact(&qty).ok_or_else(|| {
-            DbError::Bug("the quantity of a stored line is not a number".to_owned())
-        })?;
-        add(sku, qty.into());
+    for line in load(db, tenant_id, since, except)? {
+        let qty = line.quantity()?;
+        add(line.sku, qty.into());
     }
     for line in added_by_dead_letter_amendments(db, tenant_id, except)? {
         add(line.sku, line.qty.into());

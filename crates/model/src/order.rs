@@ -111,7 +111,8 @@ crate::body! {
     pub struct OrderLine {
         /// The shop's id of the line, unique in the order.
         line_id: Option<Id>,
-        /// The `lineId` of the line that this one belongs to, such as a set.
+        /// The `lineId` of the line that this one belongs to, such as a set. A free line with its
+        /// parent's `sku` only repeats that product, and ships nothing.
         parent_line_id: Option<Id>,
         /// The kind of line.
         kind: LineKind = "product",
@@ -250,6 +251,44 @@ impl Order {
         self.items
             .iter()
             .find(|line| line.line_id.as_deref() == Some(line_id))
+    }
+
+    /// Whether a line only repeats the product of its parent line, and so ships nothing.
+    ///
+    /// Some shops list two hoodies as a line with the price, and a free child line with the same SKU
+    /// for the chosen size. The customer has bought two hoodies, and not four.
+    #[must_use]
+    pub fn repeats_parent(&self, line: &OrderLine) -> bool {
+        let Some(parent_id) = &line.parent_line_id else {
+            return false;
+        };
+        let is_free = line
+            .total
+            .or(line.unit_price)
+            .is_none_or(|price| price.is_zero());
+        if !is_free || line.sku.is_none() {
+            return false;
+        }
+        let Some(parent) = self.line(parent_id) else {
+            return false;
+        };
+
+        let are_products = line.kind == LineKind::Product && parent.kind == LineKind::Product;
+        let is_other_variant = line.variant_id.is_some()
+            && parent.variant_id.is_some()
+            && line.variant_id != parent.variant_id;
+
+        are_products && line.sku == parent.sku && !is_other_variant
+    }
+
+    /// The quantity that a line adds to the order's goods: its `qty`, or zero if the line only
+    /// [repeats its parent](Order::repeats_parent).
+    #[must_use]
+    pub fn ordered_qty(&self, line: &OrderLine) -> Decimal {
+        if self.repeats_parent(line) {
+            return Decimal::ZERO;
+        }
+        line.qty
     }
 
     /// The digits after the point of its amounts.

@@ -172,7 +172,7 @@ struct StoredLine {
     line_no: i32,
     kind: &'static str,
     sku: Option<String>,
-    /// The quantity, an exact decimal.
+    /// What the line takes from the stock, an exact decimal.
     qty: String,
     /// The whole line, a JSON text.
     document: String,
@@ -190,7 +190,7 @@ fn stored_lines(order: &Order, content: &Json) -> Vec<StoredLine> {
             line_no,
             kind: line.kind.as_str(),
             sku: line.sku.clone(),
-            qty: line.qty.normalize().to_string(),
+            qty: order.ordered_qty(line).normalize().to_string(),
             document: document.to_string(),
         });
     lines.collect()

@@ -56,7 +56,10 @@ pub fn taken(ledger: &Ledger, new: &Shipment) -> Result<(Vec<ShippedLine>, bool)
             );
             continue;
         };
-        let open = ledger.goods_of(line).unshipped();
+
+        // The limit is the line's own quantity, so that a parcel may also list a line that only
+        // repeats its parent.
+        let open = (line.qty - ledger.goods_of(line).shipped).max(Decimal::ZERO);
         let requested = sums[item.line_id.as_str()];
         if requested > open {
             let open = open.normalize();

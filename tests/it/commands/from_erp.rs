@@ -46,6 +46,32 @@ on_either_database! {
         assert_eq!(order["shipments"][0]["trackingNumber"], "JD2");
     }
 
+    async fn a_parcel_need_not_list_a_line_that_repeats_its_parent(world: World) {
+        let shop = world.shop();
+        let erp = world.caller(TENANT, "erp", &["shipments:write"]);
+        let (parent, child) = (json!({"lineId": "1", "qty": 2}), json!({"lineId": "2", "qty": 2}));
+
+        for (number, items, fulfilment) in [
+            ("parent", json!([parent]), "shipped"),
+            ("both", json!([parent, child]), "shipped"),
+            ("child", json!([child]), "partly"),
+        ] {
+            let order = json!({"customerId": "c", "currency": "EUR", "channel": "web", "externalOrderId": number, "items": [
+                {"lineId": "1", "sku": "HOODIE", "qty": 2, "total": 138},
+                {"lineId": "2", "parentLineId": "1", "sku": "HOODIE", "qty": 2, "total": 0}]});
+            let created = shop.post("/v1/orders", number, &order).await.expect(201);
+
+            let parcel = json!({"reference": format!("web/{number}"), "externalShipmentId": "OUT/1", "items": items});
+            erp.post("/v1/shipments", number, &parcel).await.expect(201);
+
+            let order = shop.get(created.header("location").expect("it was made")).await.expect(200);
+            assert_eq!(order.json()["fulfilment"], fulfilment, "{number}");
+        }
+
+        // The stock subtracts the quantities of these rows until the ERP has the order.
+        assert_eq!(world.count("order_lines WHERE line_no = 2 AND qty = '0'"), 3);
+    }
+
     async fn a_body_names_its_order_in_exactly_one_way(world: World) {
         let erp = world.caller(TENANT, "erp", &["cancellations:write"]);
 

@@ -414,6 +414,26 @@ async fn a_payment_is_noted_once() {
     );
 }
 
+#[actix_web::test]
+async fn a_line_that_repeats_its_parent_becomes_a_note() {
+    for line_id in [Some("2"), None] {
+        let odoo = FakeOdoo::start();
+        let order = json!({"customerId": "c", "currency": "EUR", "items": [
+            {"lineId": "1", "sku": "TEE", "qty": 2, "total": "35"},
+            {"lineId": line_id, "parentLineId": "1", "sku": "TEE", "name": "Tee, XS", "qty": 2, "total": "0"}]});
+
+        gateway(&odoo)
+            .send(&created(&order))
+            .await
+            .expect("it is taken");
+
+        let sent = orders(&odoo)[0]["sent"].clone();
+        assert_eq!(sent[0]["order_line/product_uom_qty"], "2");
+        assert_eq!(sent[1]["order_line/display_type"], "line_note");
+        assert_eq!(sent[1]["order_line/name"], "Tee, XS");
+    }
+}
+
 const RICH: &str = r#"{"customerId":"c","currency":"EUR","externalOrderNumber":"2026-1","placedAt":"2026-03-02T00:30:00+01:00",
  "pricesIncludeTax":true,"items":[
   {"lineId":"1","sku":"TEE","qty":"2.0","unitPrice":"19.90","total":"35","taxes":[{"rate":"19.0","amount":"5.59"}],

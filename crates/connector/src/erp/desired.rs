@@ -203,6 +203,34 @@ mod tests {
     }
 
     #[test]
+    fn only_a_free_child_with_its_parents_sku_ships_nothing() {
+        #[rustfmt::skip]
+        let cases = [
+            // The second line of an order of two hoodies, and how many pieces of it are to ship.
+            ("a total of zero", r#""parentLineId":"1","sku":"HOODIE","unitPrice":"69","total":"0""#, 0),
+            ("a unit price of zero", r#""parentLineId":"1","sku":"HOODIE","unitPrice":"0""#, 0),
+            ("no price", r#""parentLineId":"1","sku":"HOODIE""#, 0),
+            ("the same variant", r#""parentLineId":"1","sku":"HOODIE","variantId":"XS""#, 0),
+            ("another variant", r#""parentLineId":"1","sku":"HOODIE","variantId":"XL""#, 2),
+            ("a price of its own", r#""parentLineId":"1","sku":"HOODIE","total":"5""#, 2),
+            ("a part of a set", r#""parentLineId":"1","sku":"CAP","total":"0""#, 2),
+            ("a gift without a parent", r#""sku":"HOODIE","total":"0""#, 2),
+        ];
+
+        for (name, second_line, qty) in cases {
+            let order = body(&format!(
+                r#"{{"customerId":"c","currency":"EUR","items":[
+                    {{"lineId":"1","sku":"HOODIE","variantId":"XS","qty":"2","total":"138"}},
+                    {{"lineId":"2","qty":"2",{second_line}}}]}}"#
+            ));
+
+            let state = DesiredState::of(&Ledger::new(order));
+            let to_ship: Vec<Decimal> = state.lines.iter().map(|line| line.qty).collect();
+            assert_eq!(to_ship, [2, qty].map(Decimal::from), "{name}");
+        }
+    }
+
+    #[test]
     fn each_event_leads_to_its_desired_state() {
         let ship_two = || {
             LedgerEvent::Shipped(body(

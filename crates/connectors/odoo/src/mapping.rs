@@ -110,9 +110,11 @@ impl<'a> Mapping<'a> {
             None => name.to_owned(),
         };
 
-        let role = line_id
-            .as_ref()
-            .and_then(|id| self.master_data.roles.get(id));
+        let role = match line_id {
+            Some(id) => self.master_data.roles.get(id),
+            None if self.order.repeats_parent(line) => Some(&Role::Covered),
+            None => None,
+        };
         let product = match role {
             Some(Role::Covered) if bundle::is_free(line) => {
                 return Ok(vec![

@@ -148,8 +148,8 @@ impl LineMapping<'_, '_> {
             kind,
             sku,
             name,
-            qty,
-            // Used for the unit, the taxes and the unit price.
+            // Used for the quantity, the unit, the taxes and the unit price.
+            qty: _,
             unit: _,
             taxes: _,
             price_base_qty: _,
@@ -163,7 +163,7 @@ impl LineMapping<'_, '_> {
             // Not sent: Tryton keeps the order of the lines.
             line_id: _,
         } = self.line;
-        let qty = qty.normalize();
+        let qty = self.mapping.order.ordered_qty(self.line).normalize();
         let product = self.product()?;
         let unit = self.unit(product)?;
         if let Some(unit) = unit.filter(|unit| qty.scale() > unit.digits) {

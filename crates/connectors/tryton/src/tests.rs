@@ -130,6 +130,18 @@ fn an_order_becomes_this_sale() {
 }
 
 #[test]
+fn a_line_that_repeats_its_parent_has_no_quantity() {
+    let sale = mapped(&order(
+        r#"{"customerId":"c","currency":"EUR","items":[{"lineId":"1","sku":"TEE","qty":2,"total":"35"},
+            {"parentLineId":"1","sku":"TEE","qty":2,"total":"0"}]}"#,
+    ));
+
+    let sale = sale.expect("it can be mapped").to_string();
+    let count = |qty: u32| sale.matches(&format!(r#""quantity":{qty},"#)).count();
+    assert_eq!((count(2), count(0)), (1, 1), "{sale}");
+}
+
+#[test]
 fn minimal_order_uses_the_product_price_and_taxes() {
     let sale = mapped(&order(
         r#"{"customerId":"c","currency":"EUR","items":[{"sku":"TEE","qty":2}]}"#,

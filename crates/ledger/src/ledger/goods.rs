@@ -12,7 +12,7 @@ use crate::tolerance;
 /// The quantities of one product line, in its unit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Goods {
-    /// What the order has now.
+    /// What the order has now. A line that only repeats its parent has nothing.
     pub ordered: Decimal,
     /// What refunds credit. Pieces that belong to a repayment do not count.
     pub credited: Decimal,
@@ -109,7 +109,7 @@ impl Ledger {
     #[must_use]
     pub fn goods_of(&self, line: &OrderLine) -> Goods {
         let mut goods = Goods {
-            ordered: line.qty,
+            ordered: self.order.ordered_qty(line),
             ..Goods::default()
         };
 

@@ -80,6 +80,10 @@ pub(crate) fn is_part_of(line: &OrderLine, set: &OrderLine) -> bool {
 
 /// The text of a note for a line. It stays true when the number of sets changes.
 pub(crate) fn note(order: &Order, line: &OrderLine, text: String) -> String {
+    if order.repeats_parent(line) {
+        return text;
+    }
+
     match order.items.iter().find(|set| is_part_of(line, set)) {
         Some(set) => format!(
             "In each set: {} × {text}",
@@ -112,14 +116,20 @@ pub(crate) async fn roles(
     // A set's parts include those of the sets within it.
     let parent = |line: &OrderLine| by_id.get(line.parent_line_id.as_deref()?).copied();
     let mut parts_by_set = HashMap::<&str, Vec<&OrderLine>>::new();
+    let mut roles = Roles::new();
     for part in goods {
+        // Such a line does not make its parent a set. The parent ships as any other product does.
+        if order.repeats_parent(part) {
+            roles.extend(part.line_id.clone().map(|id| (id, Role::Covered)));
+            continue;
+        }
+
         for set in successors(parent(part), |set| parent(set)) {
             let set_id = set.line_id.as_deref().unwrap_or_default();
             parts_by_set.entry(set_id).or_default().push(part);
         }
     }
 
-    let mut roles = Roles::new();
     for (set_id, parts) in parts_by_set {
         let line = by_id[set_id];
         let ordered: Vec<i64> = parts.iter().filter_map(|part| product_of(part)).collect();
