@@ -508,6 +508,9 @@ const NOT_IN_LISTS: &[&str] = &["billingAddress", "shippingAddress", "extensions
 struct OrderView {
     /// The order id.
     order_id: String,
+    /// The order's permanent name, such as `web/1001`: its `channel` and `externalOrderId`, or else
+    /// its id. The ERP knows the order by it, and payments, refunds and shipments can name it.
+    reference: String,
     #[schema(schema_with = STATUS)]
     status: &'static str,
     /// The ERP's order number, once the ERP has the order.
@@ -608,6 +611,7 @@ impl_schema!(Page, "OrderPage", |schemas| {
 #[diesel(table_name = orders)]
 struct Row {
     order_id: OrderId,
+    reference: String,
     operation_id: String,
     status: Status,
     erp_reference: Option<String>,
@@ -647,6 +651,7 @@ impl Row {
                 .with("self", order_path(&self.order_id))
                 .with("operation", operation_path(&self.operation_id)),
             order_id: self.order_id.into(),
+            reference: self.reference,
             status: self.status.as_str(),
             erp_reference: self.erp_reference,
             paid_amount: self.paid_amount,
@@ -751,6 +756,7 @@ fn confirmed_example() -> Value {
 fn entry_example() -> Value {
     json!({
         "orderId": ORDER_ID,
+        "reference": ORDER_ID,
         "status": "accepted",
         "erpReference": null,
         "paidAmount": "0",

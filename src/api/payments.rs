@@ -28,7 +28,8 @@ use crate::problem::{Code, Links};
 
 /// The shop reports a payment
 ///
-/// Adds the payment to the order's `paidAmount` and queues it for the ERP.
+/// Adds the payment to the order's `paidAmount` and queues it for the ERP. Name the order by
+/// `orderReference`, which survives a restore of the service's database, or by `orderId`.
 ///
 /// `reference` is permanently unique per order, whatever the idempotency key. A payment without one
 /// is protected against duplicates only for as long as its key is retained.

@@ -38,6 +38,9 @@ use crate::problem::{Code, Links};
 /// Adds the refund to the order's `refundedAmount`, and sends it to the ERP once the ERP has the
 /// order. It does not move any money. An order in any status accepts refunds.
 ///
+/// Name the order by `orderReference`, which survives a restore of the service's database, or by
+/// `orderId`.
+///
 /// A refund first repays what was paid beyond the order's total. Only the rest credits the sale. If
 /// it names more pieces than a line has left, those further pieces are credited as a mere amount.
 ///

@@ -9,9 +9,8 @@ use model::body::Body;
 use rust_decimal::Decimal;
 
 use super::from_shop::Reportable;
-use super::{Command, Method, Spec, cause, check_message_limit, lock_order};
+use super::{Command, Method, Spec, cause, check_message_limit};
 use crate::db::DbError;
-use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -21,9 +20,14 @@ use crate::orders::rows::payment::{self, Payment, PaymentRow};
 use crate::orders::{Update, stored_ledger};
 use crate::problem::{Code, Links, Problem};
 
+mod request;
+
 /// The payment to record.
 #[derive(Clone, Debug)]
-pub struct CreatePayment(pub(super) Payment);
+pub struct CreatePayment(pub(super) request::Payment);
+
+/// The payment once its order is found.
+struct NewPayment(Payment);
 
 impl Command for CreatePayment {
     const SPEC: Spec = Spec {
@@ -31,7 +35,7 @@ impl Command for CreatePayment {
         method: Method::Post,
         route: "/v1/payments",
         scope: "payments:write",
-        body: Payment::SCHEMA,
+        body: request::Payment::SCHEMA,
         body_may_be_empty: false,
     };
 
@@ -41,21 +45,23 @@ impl Command for CreatePayment {
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         // The lock serializes the payments of one order, so each sees the earlier ones.
-        let order = lock_order(tx, &OrderId::from(&self.0.order_id))?;
-        self.reject_duplicate(tx, &order)?;
+        let (order, payment) = self.0.lock_order(tx)?;
+        let new = NewPayment(payment);
+
+        new.reject_duplicate(tx, &order)?;
 
         let ledger = stored_ledger::load(tx.db, &tx.request.tenant_id, &order)?;
-        let exceeded_limit = self.exceeded_limit(&ledger);
+        let exceeded_limit = new.exceeded_limit(&ledger);
 
         let payment_id = new_payment_id();
         let event = match exceeded_limit {
-            Some(_) => LedgerEvent::Overpaid(payment_id.clone(), self.0.clone()),
-            None => LedgerEvent::Paid(payment_id.clone(), self.0.clone()),
+            Some(_) => LedgerEvent::Overpaid(payment_id.clone(), new.0.clone()),
+            None => LedgerEvent::Paid(payment_id.clone(), new.0.clone()),
         };
         let update = Update::of_ledger(tx.db, &tx.request.tenant_id, &order, ledger, event)?;
-        self.reject_possible_retry(tx, &order, exceeded_limit)?;
+        new.reject_possible_retry(tx, &order, exceeded_limit)?;
 
-        self.store(tx, &order, payment_id, &update)
+        new.store(tx, &order, payment_id, &update)
     }
 }
 
@@ -66,18 +72,20 @@ impl Reportable for CreatePayment {
     /// A cancelled order takes the payment even without a reference. It cannot be a retry under a
     /// new key, because the inbox reports only an order's first payment.
     fn record(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let order = lock_order(tx, &OrderId::from(&self.0.order_id))?;
-        self.reject_duplicate(tx, &order)?;
+        let (order, payment) = self.0.lock_order(tx)?;
+        let new = NewPayment(payment);
+
+        new.reject_duplicate(tx, &order)?;
 
         let payment_id = new_payment_id();
-        let event = LedgerEvent::Paid(payment_id.clone(), self.0.clone());
+        let event = LedgerEvent::Paid(payment_id.clone(), new.0.clone());
         let update = Update::new(tx.db, &tx.request.tenant_id, &order, event)?;
 
-        self.store(tx, &order, payment_id, &update)
+        new.store(tx, &order, payment_id, &update)
     }
 }
 
-impl CreatePayment {
+impl NewPayment {
     /// Checked before the amount, so that a duplicate is not reported as an overpayment.
     fn reject_duplicate(&self, tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), CommandError> {
         let Some(reference) = &self.0.reference else {

@@ -12,7 +12,7 @@ use super::cancel_order::cancel_as_refunded;
 use super::from_shop::Reportable;
 use super::{Command, Method, Spec, cause, lock_order};
 use crate::db::DbError;
-use crate::id::{OrderId, TenantId};
+use crate::id::TenantId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -21,6 +21,8 @@ use crate::orders::rows::refund::{self, Refund, RefundRow};
 use crate::orders::{Update, erase, lifecycle, stored_ledger};
 use crate::outbox;
 use crate::problem::{Code, Links, Problem};
+
+mod request;
 
 /// Limits per order, because each message to the ERP repeats all earlier refunds.
 const MAX_REFUNDS: usize = 100;
@@ -32,7 +34,10 @@ const MAX_MESSAGES_MIB: i64 = 8;
 
 /// The refund to record.
 #[derive(Clone, Debug)]
-pub struct CreateRefund(pub(super) Refund);
+pub struct CreateRefund(pub(super) request::Refund);
+
+/// The refund once its order is found.
+struct NewRefund(Refund);
 
 impl Command for CreateRefund {
     const SPEC: Spec = Spec {
@@ -40,7 +45,7 @@ impl Command for CreateRefund {
         method: Method::Post,
         route: "/v1/refunds",
         scope: "payments:write",
-        body: Refund::SCHEMA,
+        body: request::Refund::SCHEMA,
         body_may_be_empty: false,
     };
 
@@ -48,19 +53,20 @@ impl Command for CreateRefund {
         intent.parse().map(CreateRefund)
     }
 
-    fn execute(mut self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+    fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         // The lock serializes the refunds of one order, so each sees the earlier ones.
-        let order = lock_order(tx, &OrderId::from(&self.0.order_id))?;
-        self.0 = erase::admitted(&order, self.0);
-        let ledger = self.admit(tx, &order)?;
-        self.reject_unknown_lines(&ledger)?;
+        let (order, refund) = self.0.lock_order(tx)?;
+        let new = NewRefund(erase::admitted(&order, refund));
+
+        let ledger = new.admit(tx, &order)?;
+        new.reject_unknown_lines(&ledger)?;
 
         let tenant_id = &tx.request.tenant_id;
-        let refund_id = self.refund_id(tenant_id, &order);
-        let event = LedgerEvent::Refunded(refund_id.clone(), self.0.clone());
+        let refund_id = new.refund_id(tenant_id, &order);
+        let event = LedgerEvent::Refunded(refund_id.clone(), new.0.clone());
         let update = Update::of_ledger(tx.db, tenant_id, &order, ledger, event.clone())?;
         if !should_cancel(update.after()) {
-            return self.store(tx, &order, refund_id, &update);
+            return new.store(tx, &order, refund_id, &update);
         }
 
         // The cancellation comes first, because it may withdraw all that is queued for the ERP.
@@ -71,28 +77,29 @@ impl Command for CreateRefund {
             let bug = "a cancellation does not lower what can be refunded";
             return Err(DbError::Bug(bug.to_owned()).into());
         };
-        self.store(tx, &order, refund_id, &update)
+        new.store(tx, &order, refund_id, &update)
     }
 }
 
 impl Reportable for CreateRefund {
     /// The refund may name a line that is unknown here, because the shop's edit is still to come.
     /// For the same reason it cancels nothing: the inbox decides that from the shop's figures.
-    fn record(mut self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let order = lock_order(tx, &OrderId::from(&self.0.order_id))?;
-        self.0 = erase::admitted(&order, self.0);
-        let ledger = self.admit(tx, &order)?;
+    fn record(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+        let (order, refund) = self.0.lock_order(tx)?;
+        let new = NewRefund(erase::admitted(&order, refund));
+
+        let ledger = new.admit(tx, &order)?;
 
         let tenant_id = &tx.request.tenant_id;
-        let refund_id = self.refund_id(tenant_id, &order);
-        let event = LedgerEvent::Refunded(refund_id.clone(), self.0.clone());
+        let refund_id = new.refund_id(tenant_id, &order);
+        let event = LedgerEvent::Refunded(refund_id.clone(), new.0.clone());
         let update = Update::of_ledger(tx.db, tenant_id, &order, ledger, event)?;
 
-        self.store(tx, &order, refund_id, &update)
+        new.store(tx, &order, refund_id, &update)
     }
 }
 
-impl CreateRefund {
+impl NewRefund {
     /// Rejects a duplicate, and a refund beyond the order's limits. Returns the order's ledger.
     fn admit(&self, tx: &mut Tx<'_>, order: &OrderRow) -> Result<Ledger, CommandError> {
         let known = refund::including_withdrawn(tx.db, &tx.request.tenant_id, &order.order_id)?;

@@ -1,7 +1,7 @@
-//! The order of a command that an ERP sends. The body names it by `orderId` or by `reference`.
+//! The order of a command whose body names it: by `orderId`, or by its reference.
 //!
 //! After a restore of our database, the shop sends its lost orders again, and they get new ids. The
-//! reference of an order with an `externalOrderId` stays the same, so that is what an ERP should keep.
+//! reference of an order with an `externalOrderId` stays the same, so that is what a client should keep.
 
 use model::body::{Violations, code};
 use model::json::Json;
@@ -16,22 +16,32 @@ use crate::problem::{Code, Problem};
 /// No reference has more characters than this.
 pub const MAX_REFERENCE: usize = 1_000;
 
-/// Adds a violation unless the body has exactly one of `orderId` and `reference`.
+/// Adds a violation unless an ERP's body has exactly one of `orderId` and `reference`.
 pub(super) fn check(body: &Json, violations: &mut Violations) {
+    check_one_name(body, "reference", violations);
+}
+
+/// Adds a violation unless a body about money has exactly one of `orderId` and `orderReference`.
+/// There, `reference` is the payment provider's name for the money.
+pub(super) fn check_of_money(body: &Json, violations: &mut Violations) {
+    check_one_name(body, "orderReference", violations);
+}
+
+fn check_one_name(body: &Json, reference: &str, violations: &mut Violations) {
     if body.as_object().is_none() {
         return;
     }
 
-    match (body.get("orderId"), body.get("reference")) {
+    match (body.get("orderId"), body.get(reference)) {
         (None, None) => violations.add(
             "/orderId",
             code::REQUIRED,
-            "`orderId` or `reference` is required.",
+            format!("`orderId` or `{reference}` is required."),
         ),
         (Some(_), Some(_)) => violations.add(
             "/orderId",
             code::NOT_UNIQUE,
-            "Name the order either by `orderId` or by `reference`.",
+            format!("Name the order either by `orderId` or by `{reference}`."),
         ),
         (Some(_), None) | (None, Some(_)) => {}
     }

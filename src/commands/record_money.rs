@@ -200,7 +200,7 @@ impl RecordMoney {
         tx: &mut Tx<'_>,
         order: &OrderRow,
     ) -> Result<CommandOutput, CommandError> {
-        let reversal = validated(&Reversal {
+        let reversal: Reversal = validated(&Reversal {
             reference: self.transfer.reference.clone().unwrap_or_default(),
             amount: self.transfer.amount,
             reason: self.transfer.reason.clone(),
@@ -221,7 +221,8 @@ impl RecordMoney {
     }
 }
 
-/// Applies the API's rules, such as the currency's number of digits.
-fn validated<T: Body>(body: &T) -> Result<T, Problem> {
+/// Reads `body` as the request `T`, which applies the API's rules, such as the currency's number of
+/// digits.
+fn validated<T: Body>(body: &impl Body) -> Result<T, Problem> {
     T::parse(&body.to_json()).map_err(Problem::invalid)
 }

@@ -41,7 +41,8 @@ crate::body! {
     }
 }
 
-fn check_amount(body: &Json, violations: &mut Violations) {
+/// Adds a violation if the `amount` of a body has more decimals than its `currency`.
+pub fn check_amount(body: &Json, violations: &mut Violations) {
     let amount = body.text("amount").and_then(exact);
     let currency = body.text("currency").and_then(Currency::from_code);
     if let Some((amount, currency)) = amount.zip(currency) {

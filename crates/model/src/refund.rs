@@ -8,7 +8,7 @@ use crate::money::{Currency, exact, sum};
 use crate::order::MAX_LINES;
 
 /// The most tax figures of one refund. A line of an order can have as many taxes.
-const MAX_RATES: usize = 50;
+pub const MAX_RATES: usize = 50;
 
 crate::token_enum! {
     /// How the money of a refund went back to the customer.
@@ -83,7 +83,8 @@ crate::body! {
     }
 }
 
-fn check_amounts(body: &Json, violations: &mut Violations) {
+/// Adds the violations of a refund's amounts: too many decimals, and taxes that do not fit.
+pub fn check_amounts(body: &Json, violations: &mut Violations) {
     let Some(currency) = body.text("currency").and_then(Currency::from_code) else {
         return;
     };

@@ -20,6 +20,7 @@ const ADDED: &[&str] = &[
     "refundedAmount",
     "fulfilment",
     "shipments",
+    "reference",
 ];
 
 /// Makes an order of this JSON text and reads it back.
@@ -60,7 +61,7 @@ on_both_databases! {
         let stored: Value = serde_json::from_str(include_str!("../../payloads/rich_order.stored.json")).expect("JSON");
         assert_eq!(Value::Object(order), stored);
         assert_eq!(added[1..4], [json!("accepted"), json!(null), json!("0")]);
-        assert_eq!(added[8..], [json!("0"), json!("open"), json!([])]);
+        assert_eq!(added[8..11], [json!("0"), json!("open"), json!([])]);
         assert_eq!(added[5], added[6]);
         assert_eq!(added[7]["operation"], json!(format!("/v1/operations/{}", added[4].as_str().expect("an id"))));
         assert_eq!(read.header("content-type"), Some("application/json"));

@@ -22,6 +22,7 @@ async fn only_order(world: &World) -> Value {
         .json();
     let ours = [
         "orderId",
+        "reference",
         "operationId",
         "createdAt",
         "updatedAt",
