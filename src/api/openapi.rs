@@ -47,6 +47,7 @@ mod webhooks;
         operations::resolve_operation,
         payments::create_payment,
         payments::get_payment,
+        payments::create_reversal,
         payments::reverse_payment,
         refunds::create_refund,
         refunds::get_refund,

@@ -32,6 +32,7 @@ use super::http::error::ApiError;
 use super::http::idempotent::{CommandResponse, Idempotent};
 use super::http::page::{self, Parameter, Query, Values, query_parameters};
 use super::http::reader::{Reader, json_response, to_json};
+use super::payments::{PaymentView, payment_schema};
 use super::state::AppState;
 use super::{operations, shipments};
 use crate::api::search::{self, Filter, Keys};
@@ -48,6 +49,7 @@ use crate::idempotency::response::operation_path;
 use crate::on_db;
 use crate::orders::rows::order::{self, Fulfilment, PaymentStatus, Status, order_path};
 use crate::orders::rows::order_check::Verdict;
+use crate::orders::rows::payment;
 use crate::orders::rows::shipment::{self, ShipmentRow};
 use crate::orders::stored_ledger;
 use crate::problem::{Code, Links};
@@ -325,9 +327,10 @@ pub async fn fulfil_order(
 
 /// Get an order
 ///
-/// Returns the order's current state, its `balance` and its normalized content: decimals as strings
-/// without trailing zeros, timestamps in UTC, codes in upper case, and defaults filled in. The
-/// `ETag` changes with every visible change, including those that come from the ERP.
+/// Returns the order's current state, its `balance`, its payments and shipments, and its normalized
+/// content: decimals as strings without trailing zeros, timestamps in UTC, codes in upper case, and
+/// defaults filled in. The `ETag` changes with every visible change, including those that come from
+/// the ERP.
 #[utoipa::path(
     get,
     path = "/v1/orders/{orderId}",
@@ -377,8 +380,8 @@ pub async fn get_order(reader: Reader) -> Result<HttpResponse, ApiError> {
 
 /// List orders
 ///
-/// Returns orders newest first, without `items`, `balance`, addresses and `extensions`. New orders
-/// do not shift later pages.
+/// Returns orders newest first, without `items`, `balance`, `payments`, addresses and `extensions`.
+/// New orders do not shift later pages.
 ///
 /// Follow `nextCursor` until it is `null`. An earlier page can be short or empty, because a page is
 /// limited in bytes and scans at most 50,000 orders.
@@ -532,6 +535,10 @@ struct OrderView {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(ignore)]
     balance: Option<BalanceView>,
+    /// Absent in lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(ignore)]
+    payments: Option<Vec<PaymentView>>,
     /// The operation that created the order.
     operation_id: String,
     /// When the order was created, in UTC.
@@ -565,9 +572,17 @@ const FULFILMENT: SchemaFn = || one_of(Fulfilment::TEXTS, "How much of the order
 
 struct OrderSchema;
 impl_schema!(OrderSchema, "Order", |schemas| {
+    let payments = ArrayBuilder::new()
+        .items(schemas.named("Payment", payment_schema))
+        .description(Some(
+            "The recorded payments, oldest first. One that an operator has booked by hand is only in `balance`.",
+        ));
+
     order_schema(schemas, &[])
         .property("balance", BalanceView::schema())
         .required("balance")
+        .property("payments", payments)
+        .required("payments")
 });
 
 fn order_schema(schemas: &mut Schemas, omitted: &[&str]) -> ObjectBuilder {
@@ -659,6 +674,7 @@ impl Row {
             fulfilment: self.fulfilment.as_str(),
             open_items: Vec::new(),
             balance: None,
+            payments: None,
             shipments: shipped
                 .into_iter()
                 .map(shipments::ShipmentView::from_row)
@@ -704,10 +720,16 @@ fn find(
         let Some(ledger) = stored_ledger::find(db, tenant_id, order_id)? else {
             return Ok(None);
         };
+        let payments = payment::of_order(db, tenant_id, order_id)?
+            .into_iter()
+            .map(PaymentView::from_row)
+            .collect::<Result<Vec<_>, _>>()?;
+
         let version = order.version;
         let view = OrderView {
             open_items: shipments::open_items(&ledger),
             balance: Some(BalanceView::of(&ledger)),
+            payments: Some(payments),
             ..order.view(Some(&lines), shipped)?
         };
         Ok(Some((version, to_json(&view))))
@@ -779,6 +801,7 @@ fn order_example() -> Value {
     order["items"][0]["lineId"] = json!("1");
     order["totals"] = json!({ "gross": "39.9" });
     order["balance"] = balance::example();
+    order["payments"] = json!([]);
     order
 }
 

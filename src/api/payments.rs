@@ -7,23 +7,25 @@ use model::json::Json;
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
+use utoipa::openapi::ObjectBuilder;
 
 use super::annotations::errors::error_responses;
 use super::annotations::examples::{
     OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result,
 };
 use super::annotations::headers::IdempotencyHeaders;
-use super::annotations::schemas::{self, SchemaFn, command_schemas, impl_schema, one_of};
+use super::annotations::schemas::{self, SchemaFn, Schemas, command_schemas, impl_schema, one_of};
 use super::http::error::{ApiError, problem_of};
 use super::http::idempotent::{CommandResponse, Idempotent};
 use super::http::reader::Reader;
 use super::state::AppState;
 use crate::commands::create_payment::{CreatePayment, payment_path};
+use crate::commands::create_reversal::CreateReversal;
 use crate::commands::reverse_payment::ReversePayment;
 use crate::db::{self, DbError};
 use crate::idempotency::response::operation_path;
 use crate::orders::rows::order::order_path;
-use crate::orders::rows::payment::{self, Payment};
+use crate::orders::rows::payment::{self, Payment, PaymentRow};
 use crate::problem::{Code, Links};
 
 /// The shop reports a payment
@@ -74,7 +76,8 @@ pub async fn create_payment(
 /// The shop reports that a payment was taken back
 ///
 /// Records a chargeback, a bounced direct debit, or that the payment was recorded by mistake. An
-/// order in any status accepts reversals.
+/// order in any status accepts reversals. The body names the order, and the payment by the
+/// `reference` with which it was recorded.
 ///
 /// The amount is added to `reversed` in the order's `balance`, and `paid` stays as it is. The
 /// customer owes that money again, and goods that have not left wait. If the money comes after all,
@@ -84,6 +87,39 @@ pub async fn create_payment(
 ///
 /// `reference` is permanently unique per order, whatever the idempotency key (`DuplicateReversal`).
 /// The reversals of a payment cannot exceed it, and an order can have 100 (`ReversalTooHigh`).
+#[utoipa::path(
+    post,
+    path = "/v1/reversals",
+    operation_id = "reversalsCreate",
+    tag = "shop: payments and refunds",
+    params(IdempotencyHeaders),
+    request_body(
+        content = CreateReversal,
+        example = json!({
+            "orderReference": "web/48211",
+            "paymentReference": "pi_3QK2",
+            "reference": "dp_1QK9",
+            "amount": "39.90",
+            "reason": "Chargeback",
+        }),
+    ),
+    responses(
+        (status = 200, description = "Reversal recorded.", body = ReversalCreated, example = reversed_example),
+        CreateReversalErrors,
+    ),
+    security(("apiKey" = ["payments:write"])),
+)]
+pub async fn create_reversal(
+    app: Data<AppState>,
+    request: Idempotent<CreateReversal>,
+) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
+
+/// The shop reports that the payment with this id was taken back
+///
+/// As `POST /v1/reversals`, and also for a payment without a `reference`. The order's `payments`
+/// have the ids.
 #[utoipa::path(
     post,
     path = "/v1/payments/{paymentId}/reverse",
@@ -136,43 +172,35 @@ pub async fn get_payment(reader: Reader) -> Result<HttpResponse, ApiError> {
             "There is no payment with this id.",
         )
         .await?;
-    let content = model::json::parse(payment.document.as_bytes()).map_err(|_| {
-        problem_of(
-            &reader.request,
-            &DbError::Bug("a stored payment is not valid JSON".to_owned()),
-        )
-    })?;
-    Ok(HttpResponse::Ok().json(PaymentView {
-        links: Links::default()
-            .with("self", payment_path(&payment.payment_id))
-            .with("order", order_path(&payment.order_id))
-            .with("operation", operation_path(&payment.operation_id)),
-        payment_id: payment.payment_id,
-        status: "received",
-        operation_id: payment.operation_id,
-        created_at: db::rfc3339(payment.created_at),
-        content,
-    }))
+
+    let view =
+        PaymentView::from_row(payment).map_err(|error| problem_of(&reader.request, &error))?;
+    Ok(HttpResponse::Ok().json(view))
 }
 
 command_schemas! {
     CreatePayment => PaymentRecorded("paymentId");
+    CreateReversal => ReversalCreated("paymentId");
     ReversePayment => ReversalRecorded("paymentId");
 }
 
 error_responses! {
     CreatePaymentErrors = Command + [OrderNotFound, OrderClosed, DuplicatePayment, CurrencyMismatch, Overpayment];
+    CreateReversalErrors = Command + [OrderNotFound, PaymentNotFound, DuplicateReversal, ReversalTooHigh];
     ReversePaymentErrors = Command + [PaymentNotFound, DuplicateReversal, ReversalTooHigh];
     GetPaymentErrors = Read + [Forbidden, MalformedRequest, PaymentNotFound];
 }
 
 struct PaymentSchema;
-impl_schema!(PaymentSchema, "Payment", |schemas| schemas
-    .flattened::<PaymentView>(Payment::SCHEMA, &[]));
+impl_schema!(PaymentSchema, "Payment", payment_schema);
+
+pub(super) fn payment_schema(schemas: &mut Schemas) -> ObjectBuilder {
+    schemas.flattened::<PaymentView>(Payment::SCHEMA, &[])
+}
 
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct PaymentView {
+pub(super) struct PaymentView {
     /// The payment id.
     payment_id: String,
     #[schema(schema_with = STATUS)]
@@ -188,6 +216,25 @@ struct PaymentView {
     content: Json,
     #[schema(schema_with = LINKS)]
     links: Links,
+}
+
+impl PaymentView {
+    pub(super) fn from_row(payment: PaymentRow) -> Result<PaymentView, DbError> {
+        let content = model::json::parse(payment.document.as_bytes())
+            .map_err(|_| DbError::Bug("a stored payment is not valid JSON".to_owned()))?;
+
+        Ok(PaymentView {
+            links: Links::default()
+                .with("self", payment_path(&payment.payment_id))
+                .with("order", order_path(&payment.order_id))
+                .with("operation", operation_path(&payment.operation_id)),
+            payment_id: payment.payment_id,
+            status: "received",
+            operation_id: payment.operation_id,
+            created_at: db::rfc3339(payment.created_at),
+            content,
+        })
+    }
 }
 
 const STATUS: SchemaFn = || one_of(&["received"], "Always `received`.");

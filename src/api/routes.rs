@@ -44,6 +44,7 @@ fn endpoints() -> Vec<Endpoint> {
             "/v1/payments/{paymentId}/reverse",
             payments::reverse_payment,
         ),
+        post("/v1/reversals", payments::create_reversal),
         post("/v1/refunds", refunds::create_refund),
         get("/v1/refunds/{refundId}", refunds::get_refund),
         post("/v1/refunds/{refundId}/withdraw", refunds::withdraw_refund),

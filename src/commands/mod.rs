@@ -26,6 +26,7 @@ pub mod create_order;
 pub mod create_payment;
 pub mod create_refund;
 pub mod create_reservation;
+pub mod create_reversal;
 pub mod create_shipment;
 pub mod from_shop;
 pub mod fulfil_order;
@@ -68,6 +69,7 @@ pub const SPECS: &[Spec] = &[
     reopen_order::ReopenOrder::SPEC,
     fulfil_order::FulfilOrder::SPEC,
     create_payment::CreatePayment::SPEC,
+    create_reversal::CreateReversal::SPEC,
     reverse_payment::ReversePayment::SPEC,
     create_refund::CreateRefund::SPEC,
     withdraw_refund::WithdrawRefund::SPEC,

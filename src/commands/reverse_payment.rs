@@ -9,6 +9,7 @@ use model::payment::Reversal;
 use super::create_payment::payment_path;
 use super::{Command, Method, Spec, cause, lock_order};
 use crate::db::DbError;
+use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -54,15 +55,20 @@ impl Command for ReversePayment {
         let order = lock_order(tx, &payment.ok_or_else(no_such_payment)?.order_id)?;
         let has_message = reverse(tx, &order, Some(&self.payment_id), &self.reversal)?;
 
-        Ok(CommandOutput {
-            status: 200,
-            state: "reversed",
-            id_field: PAYMENT_ID,
-            path: payment_path(&self.payment_id),
-            id: self.payment_id,
-            order_id: Some(order.order_id),
-            has_message,
-        })
+        Ok(output(self.payment_id, order.order_id, has_message))
+    }
+}
+
+/// The output of a command that reversed a payment.
+pub(super) fn output(payment_id: String, order_id: OrderId, has_message: bool) -> CommandOutput {
+    CommandOutput {
+        status: 200,
+        state: "reversed",
+        id_field: PAYMENT_ID,
+        path: payment_path(&payment_id),
+        id: payment_id,
+        order_id: Some(order_id),
+        has_message,
     }
 }
 

@@ -21,6 +21,7 @@ const ADDED: &[&str] = &[
     "fulfilment",
     "shipments",
     "reference",
+    "payments",
 ];
 
 /// Makes an order of this JSON text and reads it back.

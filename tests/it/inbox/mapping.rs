@@ -31,6 +31,7 @@ async fn only_order(world: &World) -> Value {
         "erpReference",
         "paidAmount",
         "balance",
+        "payments",
         "refundedAmount",
         "fulfilment",
         "shipments",

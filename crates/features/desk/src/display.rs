@@ -155,7 +155,7 @@ pub fn command(name: &str) -> &str {
         "orders.fulfil" => "Nothing left to ship",
         "refunds.withdraw" => "Refund withdrawn",
         "payments.create" => "Payment reported",
-        "payments.reverse" => "Reversal reported",
+        "payments.reverse" | "reversals.create" => "Reversal reported",
         "refunds.return" | "refunds.record_return" => "Return of a refund's money recorded",
         "refunds.create" => "Refund reported",
         "shipments.create" => "Shipment reported",

@@ -3,8 +3,8 @@
 use order_service::problem::Code;
 
 use crate::commands::every_command::recipes::{
-    BY_BANK, CANCEL_IN_ERP, CHARGEBACK, Call, DEALT_WITH, NEW, ORDER, REFUND, SHIPMENT, Step,
-    UNRESOLVED, WITH_SANDBOX, post, put,
+    BY_BANK, CANCEL_IN_ERP, CHARGEBACK, CHARGEBACK_BY_REFERENCE, Call, DEALT_WITH, EIGHT, NEW,
+    ORDER, REFUND, SHIPMENT, Step, UNRESOLVED, WITH_SANDBOX, post, put,
 };
 
 /// How to make a read succeed.
@@ -84,8 +84,6 @@ const AN_ORDER: Step = Step::Call(post("/v1/orders", ORDER));
 const CANCELLED: Step = Step::Call(post("/v1/orders/{orderId}/cancel", "{}"));
 /// Eight of the ten EUR of the order of the step before are paid.
 const PAID: Step = Step::Call(post("/v1/payments", EIGHT));
-const EIGHT: &str =
-    r#"{"orderId":"{orderId}","amount":"8","currency":"EUR","method":"card","reference":"pi_8"}"#;
 const REFUNDED: Step = Step::Call(post("/v1/refunds", REFUND));
 const FULL: Step = Step::Sql(
     "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 1000) \
@@ -139,6 +137,10 @@ const BACK_OF_NO_ORDER: &str = r#"{"orderId":"nothing","amount":"1","currency":"
 const BACK_IN_DOLLARS: &str = r#"{"orderId":"{orderId}","amount":"1","currency":"USD"}"#;
 const TOO_MUCH_BACK: &str = r#"{"orderId":"{orderId}","amount":"10.01","currency":"EUR"}"#;
 const NINE_BACK: &str = r#"{"reference":"dp_9","amount":"9"}"#;
+const NINE_BACK_BY_REFERENCE: &str =
+    r#"{"orderId":"{orderId}","paymentReference":"pi_8","reference":"dp_9","amount":"9"}"#;
+const CHARGEBACK_OF_NO_ORDER: &str =
+    r#"{"orderReference":"web/nothing","paymentReference":"pi_8","reference":"dp_1","amount":"1"}"#;
 const SHIP_NOTHING: &str = r#"{"orderId":"nothing","externalShipmentId":"OUT/1"}"#;
 const SHIP_MORE: &str = r#"{"orderId":"{orderId}","externalShipmentId":"OUT/2"}"#;
 
@@ -483,6 +485,30 @@ pub const REJECTIONS: &[Rejection] = &[
         Code::RefundTooHigh,
         &[AN_ORDER],
         post("/v1/refunds", TOO_MUCH_BACK),
+    ),
+    rejection(
+        "reversalsCreate",
+        Code::OrderNotFound,
+        &[],
+        post("/v1/reversals", CHARGEBACK_OF_NO_ORDER),
+    ),
+    rejection(
+        "reversalsCreate",
+        Code::PaymentNotFound,
+        &[AN_ORDER],
+        CHARGEBACK_BY_REFERENCE,
+    ),
+    rejection(
+        "reversalsCreate",
+        Code::DuplicateReversal,
+        &[AN_ORDER, PAID, Step::Call(CHARGEBACK)],
+        CHARGEBACK_BY_REFERENCE,
+    ),
+    rejection(
+        "reversalsCreate",
+        Code::ReversalTooHigh,
+        &[AN_ORDER, PAID],
+        post("/v1/reversals", NINE_BACK_BY_REFERENCE),
     ),
     rejection(
         "paymentsReverse",

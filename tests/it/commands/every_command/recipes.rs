@@ -77,6 +77,14 @@ pub const CHARGEBACK: Call = post(
     "/v1/payments/{paymentId}/reverse",
     r#"{"reference":"dp_1","amount":"4"}"#,
 );
+/// Eight of the ten EUR of the order of the step before are paid, with the reference `pi_8`.
+pub const EIGHT: &str =
+    r#"{"orderId":"{orderId}","amount":"8","currency":"EUR","method":"card","reference":"pi_8"}"#;
+/// Four EUR of that payment are charged back.
+pub const CHARGEBACK_BY_REFERENCE: Call = post(
+    "/v1/reversals",
+    r#"{"orderId":"{orderId}","paymentReference":"pi_8","reference":"dp_1","amount":"4"}"#,
+);
 /// The money of a refund went back by bank.
 pub const BY_BANK: &str = r#"{"returnedVia":"bank"}"#;
 /// All of the order of the step before leaves the warehouse.
@@ -194,6 +202,15 @@ pub const RECIPES: &[Recipe] = &[
         before: &[Step::Call(post("/v1/orders", ORDER))],
         call: post("/v1/refunds", REFUND),
         rejected: (post("/v1/refunds", REFUND), "DuplicateRefund"),
+    },
+    Recipe {
+        command: "reversals.create",
+        before: &[
+            Step::Call(post("/v1/orders", ORDER)),
+            Step::Call(post("/v1/payments", EIGHT)),
+        ],
+        call: CHARGEBACK_BY_REFERENCE,
+        rejected: (CHARGEBACK_BY_REFERENCE, "DuplicateReversal"),
     },
     Recipe {
         command: "payments.reverse",
