@@ -115,6 +115,9 @@ pub async fn create_order(
 /// - `If-Match` with the order's `ETag`, or with `*`, edits it. A stale `ETag` returns 412, unless
 ///   the order already has this content and was not rejected (200; RFC 9110, section 13.1.1).
 ///
+/// An edit may send back what `GET` has returned. If the body has this order's `orderId`, the fields
+/// that the service has added, such as `status` and `balance`, are ignored.
+///
 /// What an edit does depends on how far the order has come:
 ///
 /// - **Not sent yet, or rejected by the ERP:** the order is replaced, and exported with its new

@@ -27,6 +27,8 @@ use crate::orders::{Update, rejected, stored_ledger};
 use crate::outbox::{self, State};
 use crate::problem::{Code, Problem};
 
+mod body;
+
 /// The desired order, and the precondition for storing it.
 #[derive(Clone, Debug)]
 pub struct PutOrder {
@@ -51,7 +53,7 @@ impl Command for PutOrder {
         let order_id = OrderId::from(intent.parameter(ORDER_ID));
         let is_bad = precondition == Precondition::Absent && !may_be_chosen(&order_id);
         let bad_id = is_bad.then(|| Violation::new("", "BadOrderId", BAD_ORDER_ID));
-        match (bad_id, intent.parse()) {
+        match (bad_id, body::parse(intent)) {
             (None, Ok(order)) => Ok(PutOrder {
                 order_id,
                 precondition,

@@ -5,6 +5,7 @@ use futures_util::future::join;
 use reqwest::Method;
 use serde_json::{Value, json};
 
+use crate::api::contract::made;
 use support::http::{Caller, Response, send};
 use support::orders::{Tally, smallest, with};
 use support::world::{World, on_both_databases};
@@ -80,6 +81,40 @@ async fn is_rejected(world: &World, code: &str, ask: impl AsyncFn() -> Response)
 }
 
 on_both_databases! {
+    async fn an_order_that_was_read_can_be_sent_back(world: World) {
+        let shop = world.shop();
+        let order = with(&json!({"items": [{"lineId": "1", "sku": "ABC", "qty": 2}]}));
+        put(&shop, "create", NEW, &order).await.expect(201);
+
+        let edit = Some(("If-Match", "*"));
+        for (case, precondition, change, status) in [
+            ("unchanged", edit, json!({}), 200),
+            ("edited", edit, json!({"note": "Ring twice"}), 200),
+            ("a-read-only-field-is-ignored", edit, json!({"status": "cancelled"}), 200),
+            ("a-misspelt-field-is-not", edit, json!({"notes": "Ring twice"}), 400),
+            ("another-order", edit, json!({"orderId": "web-2"}), 400),
+            ("no-edit", NEW, json!({}), 400),
+        ] {
+            let mut sent = shop.get(PATH).await.expect(200).json();
+            let change = change.as_object().expect("an object").clone();
+            sent.as_object_mut().expect("an object").extend(change);
+
+            let response = put(&shop, case, precondition, &sent).await;
+            assert_eq!(response.status.as_u16(), status, "{case}: {}", response.text());
+        }
+
+        // Whatever else the spec says that an order can have is ignored too.
+        let mut read = shop.get(PATH).await.expect(200).json();
+        assert_eq!((&read["note"], &read["status"]), (&json!("Ring twice"), &json!("accepted")));
+        let schemas = &made()["components"]["schemas"];
+        for name in schemas["Order"]["properties"].as_object().expect("an object").keys() {
+            if schemas["OrderInput"]["properties"].get(name).is_none() && read.get(name).is_none() {
+                read[name] = json!("anything");
+            }
+        }
+        put(&shop, "every-field", edit, &read).await.expect(200);
+    }
+
     async fn a_put_without_a_precondition_is_not_stored(world: World) {
         let shop = world.shop();
         assert_eq!(put(&shop, "one", None, &smallest()).await.expect(428).error(), "PreconditionRequired");
