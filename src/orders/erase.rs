@@ -431,6 +431,7 @@ fn country_only(address: Address) -> Address {
         postal_code: None,
         region: None,
         pickup_point_id: None,
+        phone: None,
     }
 }
 

@@ -204,6 +204,8 @@ crate::body! {
         country: Option<CountryCode>,
         /// The carrier's id of the pick-up point.
         pickup_point_id: Option<Code>,
+        /// The telephone number at this address, for the carrier. Without it, the customer's applies.
+        phone: Option<Code>,
     }
 
     /// How the customer pays.

@@ -1,5 +1,6 @@
 """Finds or creates an order's customer and addresses. The adapter never changes one that exists."""
 
+import re
 import threading
 
 from .erpnext import digest
@@ -7,6 +8,9 @@ from .errors import Rejected
 
 # Two orders of a new customer can arrive together. The unique id would fail one of them; with this lock, it waits.
 CREATING = threading.Lock()
+
+# ERPNext rejects an address whose telephone number has other characters, or more of them.
+PHONE = re.compile(r"[0-9 +_,.*#()-]{1,20}")
 
 
 def digest_of_parties(reference, order):
@@ -66,7 +70,12 @@ def find_or_create_address(erp, customer, kind, address):
 
     # ERPNext prints neither an address's title nor a recipient, so the recipient is the first line.
     recipient = ", ".join(filter(None, [address.get("company"), name_of(address)]))
-    street = ", ".join(filter(None, [*address.get("lines", []), address.get("pickupPointId")]))
+    phone = address.get("phone", "")
+    is_valid_phone = PHONE.fullmatch(phone) is not None
+
+    # A number such as "030/123 456" must not fail the order, so it follows the street.
+    details = [address.get("pickupPointId"), None if is_valid_phone else phone]
+    street = ", ".join(filter(None, [*address.get("lines", []), *details]))
     fields = {
         "order_service_id": unique_id,
         "address_title": as_title(recipient or customer),
@@ -79,6 +88,8 @@ def find_or_create_address(erp, customer, kind, address):
         "country": countries[0]["name"],
         "links": [{"link_doctype": "Customer", "link_name": customer}],
     }
+    if is_valid_phone:
+        fields["phone"] = phone
     return erp.insert("Address", fields)["name"]
 
 

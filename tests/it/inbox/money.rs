@@ -177,7 +177,7 @@ on_either_database! {
         shop.try_send(&Capture::signed("subscription.updated", &order(99, json!({"status": "on-hold"}), json!({})))).await.expect(200);
         shop.send_order(&order(102, json!({"status": "scheduled-payment"}), json!({}))).await;
         let taken = taken(&world, &[order(100, json!({}), json!({})), renewal]).await;
-        let told = ["/currency", "/totals/gross", "/shippingAddress/pickupPointId", "/extensions/shop/shippingPhone"];
+        let told = ["/currency", "/totals/gross", "/shippingAddress/pickupPointId", "/shippingAddress/phone"];
         assert_eq!(json!(told.map(|place| taken[1].pointer(place))), json!(["CZK", "24", "BA-7", "+421 900 111 222"]));
         assert_eq!(world.count("orders"), 2);
     }

@@ -333,7 +333,10 @@ async fn orders_without_variants_and_checkout_fields_stay_so_until_the_shop_edit
             inbox.process_once().await.expect("the database works");
         };
         for id in [24, 25, 26] {
-            save(id, |_| ()).await;
+            save(id, |order| {
+                order["shipping"]["phone"] = json!("+49 30 5550123");
+            })
+            .await;
         }
         assert_eq!(
             (effects_since(&database, &before), database.count("issues")),

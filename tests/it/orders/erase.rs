@@ -36,7 +36,7 @@ const ADDRESS: &str = "zuzana@customer.example";
 fn order_of_zuzana(number: u32) -> Value {
     let address = json!({
         "firstName": "Zuzana", "lastName": "Zuzana", "company": "Zuzana Ltd", "lines": ["Zuzana Street 1"], "city": "Zuzana",
-        "postalCode": "ZUZANA", "region": "Zuzana", "country": "SK", "pickupPointId": "zuzana-1",
+        "postalCode": "ZUZANA", "region": "Zuzana", "country": "SK", "pickupPointId": "zuzana-1", "phone": "zuzana 2",
     });
     with(&json!({
         "customerId": "zuzana@customer.example", "currency": "EUR", "channel": "web",

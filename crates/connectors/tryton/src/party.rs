@@ -294,6 +294,8 @@ fn wanted(address: &Address, countries: &HashMap<String, i64>) -> Result<Json, F
         country,
         // Mapped by `text::comment`.
         pickup_point_id: _,
+        // Mapped by `sale::comment_of`.
+        phone: _,
     } = address;
     let person = person([first_name, last_name]);
     let (party_name, attention) = match company.as_deref().and_then(non_blank) {

@@ -6,11 +6,11 @@ use connector::Failure;
 use connector::erp::comparison::{self, Sale};
 use connector::erp::price::{leaves_taxes_to_the_erp, unit_price};
 use connector::erp::tax;
-use connector::erp::text::{attributes, comment, each_line};
+use connector::erp::text::{attributes, comment, each_line, non_blank};
 use connector::erp::units::counts_pieces;
 use model::json::Json;
 use model::money::Currency;
-use model::order::{LineKind, Order, OrderLine};
+use model::order::{Address, LineKind, Order, OrderLine};
 use model::time::Timestamp;
 use rust_decimal::Decimal;
 
@@ -97,7 +97,10 @@ impl Mapping<'_> {
             ("reference", Json::from(seen.unwrap_or(reference))),
             ("web_shop", value::integer(i64::from(self.options.web_shop))),
             ("web_id", Json::from(reference)),
-            ("comment", value::optional(comment(self.order).as_deref())),
+            (
+                "comment",
+                value::optional(comment_of(self.order).as_deref()),
+            ),
             ("lines", value::create(lines)),
         ]))
     }
@@ -130,6 +133,25 @@ impl Mapping<'_> {
             .record()
         })
     }
+}
+
+/// The sale's comment, with the telephone numbers of its addresses. They belong to this order,
+/// whereas a party's addresses are shared by all its orders, and never changed.
+fn comment_of(order: &Order) -> Option<String> {
+    let phone = |kind: &str, address: Option<&Address>| {
+        let number = non_blank(address?.phone.as_deref()?)?;
+        Some(format!("Phone at the {kind} address: {number}"))
+    };
+
+    let parts = [
+        comment(order),
+        phone("shipping", order.shipping_address.as_ref()),
+        phone("billing", order.billing_address.as_ref()),
+    ];
+    parts
+        .into_iter()
+        .flatten()
+        .reduce(|text, more| format!("{text}\n{more}"))
 }
 
 /// The mapping of one line.

@@ -104,7 +104,7 @@ const RICH: &str = r#"{"customerId":"c","currency":"EUR","externalOrderNumber":"
   {"kind":"shipping","name":"DHL","sku":"dhl","qty":1,"unitPrice":"4.90","taxes":[{"rate":19}]},
   {"kind":"discount","name":"SPRING","qty":1,"total":"-3.25"}],
  "discounts":[{"code":"SPRING","amount":"3.25"}],
- "shippingAddress":{"pickupPointId":"4711"},"payment":{"method":"cod","status":"pending"},"note":"2×.\r\n<b>"}"#;
+ "shippingAddress":{"pickupPointId":"4711","phone":"+49 2"},"payment":{"method":"cod","status":"pending"},"note":"2×.\r\n<b>"}"#;
 
 /// Pins the whole request, so that it cannot change by accident.
 #[test]
@@ -113,7 +113,7 @@ fn an_order_becomes_this_sale() {
     let expected = [
         r#"{"company":4,"party":21,"invoice_address":22,"shipment_address":23,"currency":3,"#,
         r#""sale_date":{"__class__":"date","year":2026,"month":3,"day":1},"reference":"2026-1","web_shop":5,"web_id":"web/1","#,
-        r#""comment":"2×.\r\n<b>\nPick-up point: 4711\nPayment: cod, pending","lines":[["create",["#,
+        r#""comment":"2×.\r\n<b>\nPick-up point: 4711\nPayment: cod, pending\nPhone at the shipping address: +49 2","lines":[["create",["#,
         r#"{"product":11,"description":null,"quantity":2,"unit":1,"unit_price":{"__class__":"Decimal","decimal":"17.5"},"#,
         r#""taxes":[["add",[7]]],"note":"Gravur: Pre Ľubku 💚"},"#,
         r#"{"product":12,"description":null,"quantity":0.5,"unit":2,"unit_price":{"__class__":"Decimal","decimal":"20"},"#,

@@ -85,23 +85,19 @@ pub(super) fn body(shop: &Json, channel: &str, settings: &Settings) -> Result<Va
         "payment": payment(shop, settings),
         "note": text(shop, "customer_note"),
     });
-    let extra = [
-        (
-            "buyerOrderNumber",
-            number(&settings.buyer_order_number, BUYER_NUMBER),
-        ),
-        (
-            "shippingPhone",
-            text(shipping, "phone").filter(|phone| Some(phone) != text(billing, "phone").as_ref()),
-        ),
-    ];
-    fit(
-        &mut body,
-        extra
-            .into_iter()
-            .filter_map(|(name, text)| Some((name.to_owned(), text?.into())))
-            .collect(),
-    );
+
+    // The billing phone is the customer's, which applies to every address without its own.
+    let shipping_phone = text(shipping, "phone");
+    let has_own_phone = shipping_phone.is_some() && shipping_phone != text(billing, "phone");
+    if has_own_phone && body["shippingAddress"].is_object() {
+        body["shippingAddress"]["phone"] = json!(shipping_phone);
+    }
+
+    let mut extensions = Map::new();
+    if let Some(buyers) = number(&settings.buyer_order_number, BUYER_NUMBER) {
+        extensions.insert("buyerOrderNumber".to_owned(), buyers.into());
+    }
+    fit(&mut body, extensions);
     Ok(body)
 }
 

@@ -49,6 +49,7 @@ const PLACE: &[TextField] = &[
     ("pickupPointId", "Pickup point", |address| {
         address.pickup_point_id.as_ref()
     }),
+    ("phone", "Phone", |address| address.phone.as_ref()),
 ];
 
 struct Input {

@@ -85,6 +85,7 @@ pub fn address_lines(address: &Address) -> Vec<String> {
             .as_ref()
             .map(|id| format!("Pickup point {id}")),
     );
+    lines.extend(address.phone.clone());
     lines.retain(|line| !line.is_empty());
     lines
 }

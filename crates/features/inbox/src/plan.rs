@@ -97,7 +97,8 @@ pub struct ShopFacts {
     pub is_notified: bool,
     /// Orders purchased before this day (UTC) are not imported.
     pub first_day: Option<NaiveDate>,
-    /// Orders that were imported before this time may have been read without checkout fields.
+    /// Orders that were imported before this time may have been read without checkout fields, or
+    /// without the telephone number of an address.
     pub reading_changed_at: Option<Timestamp>,
     /// For how long idempotency keys are kept. An older refund is never sent.
     pub key_retention: Duration,

@@ -29,7 +29,7 @@ pub enum ChangedField {
     ShippingAddress,
     /// The billing address.
     BillingAddress,
-    /// The customer's name, e-mail address or phone.
+    /// The customer's name, e-mail address or phone, or the phone of an address.
     Contact,
     /// The company's registration, tax or VAT number.
     CompanyNumbers,
@@ -311,6 +311,8 @@ fn postal(address: Option<&Address>) -> String {
         region,
         country,
         pickup_point_id: _,
+        // Compared by `contact`, because a new number sends no goods elsewhere.
+        phone: _,
     } = address;
     let street = (!lines.is_empty()).then(|| lines.join(", "));
     joined([
@@ -326,12 +328,20 @@ fn postal(address: Option<&Address>) -> String {
 }
 
 fn contact(order: &Order) -> String {
-    joined(
-        order
-            .customer
-            .iter()
-            .flat_map(|who| [&who.first_name, &who.last_name, &who.email, &who.phone]),
-    )
+    let of_customer = order
+        .customer
+        .iter()
+        .flat_map(|who| [&who.first_name, &who.last_name, &who.email, &who.phone]);
+
+    let labelled = |label: &str, address: Option<&Address>| {
+        Some(format!("{label} {}", address?.phone.as_deref()?))
+    };
+    let of_addresses = [
+        labelled("shipping", order.shipping_address.as_ref()),
+        labelled("billing", order.billing_address.as_ref()),
+    ];
+
+    joined(of_customer.chain(&of_addresses))
 }
 
 fn company_numbers(order: &Order) -> String {
@@ -360,6 +370,23 @@ fn joined<'a>(parts: impl IntoIterator<Item = &'a Option<String>>) -> String {
 mod tests {
     use super::*;
     use crate::body::Body;
+
+    #[test]
+    fn the_phone_of_an_address_is_a_contact_detail_and_no_new_address() {
+        let order = |phone: &str| {
+            let text = format!(
+                r#"{{"currency":"EUR","items":[],"shippingAddress":{{"city":"Bonn","phone":{phone}}}}}"#
+            );
+            Order::read(&crate::json::parse(text.as_bytes()).unwrap()).unwrap()
+        };
+
+        for (old, new) in [("null", r#""1""#), (r#""1""#, r#""2""#), (r#""1""#, "null")] {
+            let changes = between(&order(old), &order(new));
+
+            let fields: Vec<ChangedField> = changes.iter().map(|change| change.field).collect();
+            assert_eq!(fields, [ChangedField::Contact], "{old} to {new}");
+        }
+    }
 
     #[test]
     fn lines_without_id_and_name_are_told_apart_by_their_sku() {

@@ -86,6 +86,29 @@ async fn contacts_are_created_once_and_never_updated() {
 }
 
 #[actix_web::test]
+async fn a_contact_has_the_phone_of_its_address_or_else_the_customers() {
+    for (of_customer, of_address, expected) in [
+        (Some("+49 1"), Some("+49 2"), ["+49 1", "+49 2"]),
+        (Some("+49 1"), Some(" "), ["+49 1", "+49 1"]),
+        (None, Some("+49 2"), ["+49 2", "+49 2"]),
+    ] {
+        let odoo = FakeOdoo::start();
+        let order = json!({"customerId": "1", "currency": "EUR", "items": [{"sku": "ABC", "qty": 1}],
+            "customer": {"name": "Anna Erste", "phone": of_customer},
+            "shippingAddress": {"lastName": "Zweiter", "lines": ["Weg 1"], "country": "DE", "phone": of_address}});
+
+        gateway(&odoo)
+            .send(&created(&order))
+            .await
+            .expect("it is taken");
+
+        // The first contact is the customer, and the second the recipient.
+        let partners = odoo.with(|odoo| odoo.partners.clone());
+        assert_eq!([&partners[0]["phone"], &partners[1]["phone"]], expected);
+    }
+}
+
+#[actix_web::test]
 async fn vat_number_survives_races_and_failed_checks() {
     let odoo = FakeOdoo::start();
     let order = json!({"customerId": "1", "currency": "EUR", "items": [{"sku": "ABC", "qty": 1}],

@@ -36,9 +36,11 @@ impl Family<'_> {
     /// The columns of the contact for an address. Invoices and carriers need e-mail and phone.
     pub(super) fn columns(&self, address: &Address) -> Row {
         let name = self.addressee(address).map(|name| ("name", name));
+        let phone = phone_of_address(address).or(phone_of_customer(self.order));
+
         name.into_iter()
             .chain(address_columns(address))
-            .chain(contact_details(self.order))
+            .chain(contact_details(self.order, phone))
             .collect()
     }
 
@@ -160,26 +162,33 @@ pub(super) fn customer_columns(order: &Order, id: &ExternalId, address: Option<&
         ("comment", business.and_then(numbers)),
     ];
 
+    let phone = phone_of_customer(order).or(address.and_then(phone_of_address));
     let place = address.map(address_columns).unwrap_or_default();
     columns
         .into_iter()
         .filter_map(|(column, text)| Some((column, text?)))
-        .chain(contact_details(order))
+        .chain(contact_details(order, phone))
         .chain(place)
         .collect()
 }
 
-/// The customer's email and phone columns.
-fn contact_details(order: &Order) -> Row {
-    let Some(customer) = &order.customer else {
-        return Row::new();
-    };
+/// The columns for the customer's e-mail address, and for `phone`.
+fn contact_details(order: &Order, phone: Option<&str>) -> Row {
+    let customer = order.customer.as_ref();
+    let email = customer.and_then(|customer| non_blank(customer.email.as_deref()?));
 
-    let columns = [("email", &customer.email), ("phone", &customer.phone)];
-    columns
+    [("email", email), ("phone", phone)]
         .into_iter()
-        .filter_map(|(column, text)| Some((column, non_blank(text.as_deref()?)?.to_owned())))
+        .filter_map(|(column, text)| Some((column, text?.to_owned())))
         .collect()
+}
+
+fn phone_of_customer(order: &Order) -> Option<&str> {
+    non_blank(order.customer.as_ref()?.phone.as_deref()?)
+}
+
+fn phone_of_address(address: &Address) -> Option<&str> {
+    non_blank(address.phone.as_deref()?)
 }
 
 /// The company's registration and tax numbers, for the contact's notes.
@@ -218,6 +227,8 @@ pub(super) fn address_columns(address: &Address) -> Row {
         country,
         // Mapped by `text::comment`.
         pickup_point_id: _,
+        // Mapped by `contact_details`.
+        phone: _,
     } = address;
 
     let mut lines = lines

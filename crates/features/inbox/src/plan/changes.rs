@@ -313,7 +313,7 @@ fn address_fields(order: &Order) -> Vec<String> {
 }
 
 /// The fields of one address as texts. A missing field is empty.
-fn fields_of(address: &Address) -> [String; 9] {
+fn fields_of(address: &Address) -> [String; 10] {
     // Every field is named, so that the compiler points here when an address gets a new one.
     let Address {
         first_name,
@@ -325,6 +325,7 @@ fn fields_of(address: &Address) -> [String; 9] {
         region,
         country,
         pickup_point_id,
+        phone,
     } = address.clone();
 
     [
@@ -337,6 +338,7 @@ fn fields_of(address: &Address) -> [String; 9] {
         region,
         country,
         pickup_point_id,
+        phone,
     ]
     .map(Option::unwrap_or_default)
 }

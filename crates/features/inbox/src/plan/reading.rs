@@ -51,8 +51,9 @@ impl InboxPlanner<'_> {
 
     /// Returns the shop's order as we would have read it when our order was imported.
     ///
-    /// New settings or a new version can read variant ids and checkout fields that were not read
-    /// then. Those must not look like an edit, so our values stay where nothing else has changed.
+    /// New settings or a new version can read variant ids, checkout fields and telephone numbers
+    /// that were not read then. Those must not look like an edit, so our values stay where nothing
+    /// else has changed.
     pub(super) fn as_read_at_import(
         &self,
         ours: &OurOrder,
@@ -139,7 +140,8 @@ struct AddressVersions<'a> {
 
 impl AddressVersions<'_> {
     /// The address that our order should have. That is the shop's current address, with two
-    /// exceptions. `was_read_differently` says that our order may lack checkout fields.
+    /// exceptions. `was_read_differently` says that our address may lack checkout fields, or its
+    /// telephone number.
     fn wanted(&self, was_read_differently: bool) -> Option<Address> {
         let current = self.current?;
         let Some(ours) = self.ours else {
@@ -148,11 +150,14 @@ impl AddressVersions<'_> {
 
         // Our address stays if the shop has not changed it, and we only read more of it today.
         let shop_has_changed_it = self.has_baseline && self.baseline != self.current;
-        if was_read_differently
-            && !shop_has_changed_it
-            && only_adds_checkout_fields(ours, current, self.standard_lines)
-        {
-            return Some(ours.clone());
+        let mut wanted = current.clone();
+        if was_read_differently && !shop_has_changed_it {
+            if ours.phone.is_none() {
+                wanted.phone = None;
+            }
+            if only_adds_checkout_fields(ours, &wanted, self.standard_lines) {
+                return Some(ours.clone());
+            }
         }
 
         // A house number in a checkout field is left out if staff have typed another one.
@@ -162,7 +167,6 @@ impl AddressVersions<'_> {
             current: street(&current.lines),
             typed: street(self.standard_lines),
         };
-        let mut wanted = current.clone();
         if streets.has_obsolete_house_number() {
             streets.typed.clone_into(&mut wanted.lines[0]);
         }

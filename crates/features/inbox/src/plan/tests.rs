@@ -6,7 +6,7 @@ use connector::shop::{ShopPayment, ShopRefundLine};
 use ledger::{CancelledBy, Fulfilment, Ledger, LedgerEvent, OrderState, StoredLedger};
 use model::body::Body;
 use model::money::{Currency, exact};
-use model::order::Order;
+use model::order::{Address, Order};
 use order_service::issues::{IssueCode as C, refund_subject};
 use serde_json::{Value, json};
 
@@ -544,6 +544,33 @@ fn reopening() {
         ("a recheck does not decide that", in_doubt().kind(EventKind::Recheck), "!reopen_waiting"),
         ("a fetched snapshot does", in_doubt().kind(EventKind::Fetched), "reopen"),
         ("edited while it was cancelled", second_life(in_sync().total(25).stage(Stage::Cancelled).then().stage(Stage::Purchased)), "change-1"),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn the_phone_of_an_address() {
+    let to = |phone: Option<&str>| {
+        let address = json!({"city": "Bonn", "phone": phone}).to_string();
+        let shipping_address = Address::read(&model::json::parse(address.as_bytes()).unwrap());
+        Order { shipping_address, ..order(20) }
+    };
+    // The number in our order, in the previous snapshot, and in the current one.
+    let phones = |ours, previous, current| in_sync().stored(|ledger| ledger.order = to(ours)).with(|facts| {
+        facts.previous.as_mut().unwrap().order = Ok(to(previous));
+        facts.current.order = Ok(to(current));
+    });
+    let older = |facts: InboxFacts| facts.with(|facts| facts.shop.reading_changed_at = Some(at(2)));
+    let expired = |facts: InboxFacts| InboxFacts { previous: None, ..facts };
+    let (one, two) = (Some("1"), Some("2"));
+    check(vec![
+        ("added in the shop", phones(None, None, one), "change-1"),
+        ("changed there", phones(one, one, two), "change-1"),
+        ("removed there", phones(one, one, None), "change-1"),
+        ("added after the last snapshot has expired", expired(phones(None, None, one)), "change-1"),
+        ("not read at the import", older(phones(None, one, one)), ""),
+        ("and no snapshot shows that", expired(older(phones(None, one, one))), ""),
+        ("not read then, and changed since", older(phones(None, one, two)), "change-1"),
     ]);
 }
 

@@ -1,0 +1,3 @@
+-- The later date does no harm to an older version.
+
+SELECT 1;
