@@ -62,7 +62,7 @@ struct GoodsView {
     /// The line's `lineId`. Without one, `credited`, `shipped` and `returned` stay 0.
     #[schema(required)]
     line_id: Option<String>,
-    /// What the order has now.
+    /// What the order has now. 0 for a free child line with its parent's SKU, which ships nothing.
     ordered: String,
     /// What refunds name, as far as they are credits.
     credited: String,

@@ -1,4 +1,4 @@
-//! The documentation: the commands of the README and its second page return the responses that
+//! The documentation: the commands of the README and of the tutorials return the responses that
 //! they show, the README's code equals the source, and all links resolve.
 
 use std::collections::HashMap;
@@ -17,6 +17,9 @@ const README: &str = include_str!("../../README.md");
 
 /// Continues the README's quick start, with the same service and orders.
 const SECOND_PAGE: &str = include_str!("../../docs/guides/edit-and-compare.md");
+
+/// Follows one order of a shop from its creation to a chargeback.
+const SHOP_TUTORIAL: &str = include_str!("../../docs/guides/own-shop.md");
 
 /// Far longer than a verdict takes, even on a busy machine.
 const VERDICT_WITHIN: Duration = Duration::from_mins(1);
@@ -126,9 +129,18 @@ struct Session<'a> {
     real: Normaliser,
 }
 
-impl Session<'_> {
-    /// Runs an example's command, and checks its response. A verdict takes a moment, so a command
-    /// that reads one is repeated until it has the response that is shown.
+impl<'a> Session<'a> {
+    fn new(service: &'a Process, key: &'a str) -> Session<'a> {
+        Session {
+            service,
+            key,
+            shown: Normaliser::default(),
+            real: Normaliser::default(),
+        }
+    }
+
+    /// Runs an example's command, and checks its response. A delivery or a verdict takes a moment,
+    /// so a read is repeated until it has the response that is shown.
     fn follow(&mut self, example: &Example) {
         let command = self.with_real_order_ids(&example.command);
         let shown = self.shown.normalise(&example.response);
@@ -144,7 +156,7 @@ impl Session<'_> {
                     && is_excerpt(&shown_body, &body);
 
                 assert!(
-                    matches || command.contains("/check "),
+                    matches || !command.contains("Idempotency-Key"),
                     "{command}\nshows\n{shown}\nbut returns\n{response}"
                 );
                 matches
@@ -172,26 +184,40 @@ impl Session<'_> {
     }
 }
 
-#[test]
-fn readme_commands_return_the_documented_responses() {
-    let database = Database::empty(Dialect::Sqlite);
+/// Starts the service as the quick start does. Returns it with the API key that it has printed.
+fn quick_start(database: &Database) -> (Process, String) {
     let service = Process::serve(
         database.url(),
         &[("ORDERS_DEMO", "on"), ("ORDERS_RELAY", "on")],
     );
-    let key = Regex::new("osk_[0-9a-f]{64}").expect("the pattern is valid");
-    let log = service.log();
-    let key = key
-        .find(&log)
-        .expect("the first start prints the key of the demo tenant")
-        .as_str();
 
-    let mut session = Session {
-        service: &service,
-        key,
-        shown: Normaliser::default(),
-        real: Normaliser::default(),
-    };
+    let key = Regex::new("osk_[0-9a-f]{64}").expect("the pattern is valid");
+    let key = key
+        .find(&service.log())
+        .expect("the first start prints the key of the demo tenant")
+        .as_str()
+        .to_owned();
+    (service, key)
+}
+
+#[test]
+fn the_shops_tutorial_returns_the_documented_responses() {
+    let database = Database::empty(Dialect::Sqlite);
+    let (service, key) = quick_start(&database);
+    let mut session = Session::new(&service, &key);
+
+    let steps = examples(SHOP_TUTORIAL);
+    assert_eq!(steps.len(), 9, "five commands, and four reads");
+    for example in &steps {
+        session.follow(example);
+    }
+}
+
+#[test]
+fn readme_commands_return_the_documented_responses() {
+    let database = Database::empty(Dialect::Sqlite);
+    let (service, key) = quick_start(&database);
+    let mut session = Session::new(&service, &key);
 
     let first_steps = examples(README);
     assert_eq!(
@@ -220,7 +246,7 @@ fn readme_commands_return_the_documented_responses() {
         "an order whose response is lost, a search, a history and the issues"
     );
     for (command, prefix) in commands.into_iter().zip(prefixes) {
-        let response = run(&command.replace("ord_…", &order_id), &service, key);
+        let response = run(&command.replace("ord_…", &order_id), &service, &key);
         assert!(response.starts_with(&prefix), "{command}\n{response}");
     }
 
