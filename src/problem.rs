@@ -151,6 +151,9 @@ catalogue! {
     OperationNotUnresolved: 409, No, Stored,
         "The operation does not need attention",
         "Only an unresolved operation can be retried or resolved. Read it to see its current status.";
+    ErpReferenceMismatch: 409, No, Stored,
+        "The order's sale has another number",
+        "Name the order to which that sale belongs, or send the number with which the ERP has accepted this order. Then use a new idempotency key, because this response is stored.";
     CurrencyMismatch: 409, No, Stored,
         "The currency differs from the order's",
         "Use the order's currency. Then use a new idempotency key, because this response is stored.";

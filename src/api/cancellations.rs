@@ -45,7 +45,7 @@ command_schemas! {
 }
 
 error_responses! {
-    CreateCancellationErrors = Command + [OrderNotFound, OrderAlreadyCancelled, OrderNotCancellable];
+    CreateCancellationErrors = Command + [OrderNotFound, ErpReferenceMismatch, OrderAlreadyCancelled, OrderNotCancellable];
 }
 
 fn result_example() -> Value {

@@ -154,8 +154,8 @@ command_schemas! {
 }
 
 error_responses! {
-    CreateShipmentErrors = Command + [OrderNotFound, DuplicateShipment, ShippedTooMuch];
-    TrackShipmentErrors = Command + [OrderNotFound, ShipmentNotFound, OrderClosed];
+    CreateShipmentErrors = Command + [OrderNotFound, ErpReferenceMismatch, DuplicateShipment, ShippedTooMuch];
+    TrackShipmentErrors = Command + [OrderNotFound, ErpReferenceMismatch, ShipmentNotFound, OrderClosed];
     GetShipmentErrors = Read + [Forbidden, MalformedRequest, ShipmentNotFound];
 }
 

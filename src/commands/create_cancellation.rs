@@ -20,6 +20,8 @@ model::body! {
         order_id: Option<Text<1, 64>>,
         /// The `reference` of the order, as in its messages.
         reference: Option<Text<1, MAX_REFERENCE>>,
+        /// The ERP's number of the sale. If the order has another one, the command is rejected.
+        erp_reference: Option<Text<1, 255>>,
     }
 }
 
@@ -44,6 +46,7 @@ impl Command for CreateCancellation {
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let body = self.0;
         let order = named_order::lock(tx, body.order_id.as_deref(), body.reference.as_deref())?;
+        named_order::reject_other_sale(&order, body.erp_reference.as_deref())?;
 
         if order.fulfilment != Fulfilment::Open && !order.state().is_cancelled() {
             let detail = "Goods of the order have shipped. The shop has to refund what the \

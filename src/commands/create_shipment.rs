@@ -33,6 +33,8 @@ model::body! {
         /// The `reference` of the order, as in its messages. For an order with an `externalOrderId`,
         /// it stays valid after a restore of the service's database.
         reference: Option<Text<1, MAX_REFERENCE>>,
+        /// The ERP's number of the sale. If the order has another one, the command is rejected.
+        erp_reference: Option<Text<1, 255>>,
         /// The ERP's shipment id, such as the delivery note number. Permanently unique per order.
         external_shipment_id: Text<1, MAX_SHIPMENT_NAME>,
         /// The carrier, such as `DHL`.
@@ -93,6 +95,8 @@ impl Command for CreateShipment {
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let order = named_order::lock(tx, self.0.order_id.as_deref(), self.0.reference.as_deref())?;
+        named_order::reject_other_sale(&order, self.0.erp_reference.as_deref())?;
+
         let tenant_id = &tx.request.tenant_id;
         let known = shipment::of_orders(tx.db, tenant_id, &[&order.order_id])?;
         self.reject_duplicate(&order, &known)?;

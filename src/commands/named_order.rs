@@ -3,6 +3,7 @@
 //! After a restore of our database, the shop sends its lost orders again, and they get new ids. The
 //! reference of an order with an `externalOrderId` stays the same, so that is what a client should keep.
 
+use ledger::sale::is_other_sale;
 use model::body::{Violations, code};
 use model::json::Json;
 
@@ -45,6 +46,24 @@ fn check_one_name(body: &Json, reference: &str, violations: &mut Violations) {
         ),
         (Some(_), None) | (None, Some(_)) => {}
     }
+}
+
+/// Rejects what an ERP says about the sale `stated`, if the order's sale has another number.
+///
+/// An ERP has two sales for one order, and staff cancel the spare one. That must not cancel the order.
+pub(super) fn reject_other_sale(order: &OrderRow, stated: Option<&str>) -> Result<(), Problem> {
+    let stored = order.erp_reference.as_deref();
+    if !is_other_sale(stored, stated) {
+        return Ok(());
+    }
+
+    let detail = format!(
+        "The order's sale is {}, and not {}.",
+        stored.unwrap_or_default(),
+        stated.unwrap_or_default()
+    );
+    let code = Code::ErpReferenceMismatch;
+    Err(Problem::about_order(code, detail, &order.order_id))
 }
 
 /// Loads the order that a [checked](check) body names, and locks it until the transaction ends.

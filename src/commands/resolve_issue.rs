@@ -12,7 +12,7 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput, operation_path};
 use crate::idempotency::tx::Tx;
 use crate::issues::{self, Answer, Issue, IssueResolution, StoredIssue, dead_letters, of_erp};
-use crate::orders::rows::order::{OrderRow, save_state};
+use crate::orders::rows::order::{self, Change, OrderRow, save_state};
 use crate::orders::rows::{order_check, refund};
 use crate::orders::{Update, decision, erase, questions, review, stored_ledger};
 use crate::problem::{Code, Links, Problem};
@@ -273,6 +273,14 @@ impl ResolveIssue {
 
         apply(tx, question, IssueResolution::Answer(answer))?;
         audit_order(tx, "answer", &order, Some(answer.label()), reason)?;
+
+        if answer == Answer::Adopt {
+            let new_number = Change {
+                erp_reference: Some(&question.issue.subject),
+                ..Change::default()
+            };
+            order::change(tx.db, tenant_id, &order, &new_number, tx.now)?;
+        }
 
         let has_message = match update {
             Some(update) if answer == Answer::OnlyOnce => take_back_duplicate(tx, &order, &update)?,

@@ -25,6 +25,8 @@ model::body! {
         order_id: Option<Text<1, 64>>,
         /// The `reference` of the order, as in its messages.
         reference: Option<Text<1, MAX_REFERENCE>>,
+        /// The ERP's number of the sale. If the order has another one, the command is rejected.
+        erp_reference: Option<Text<1, 255>>,
         /// The id with which the shipment was recorded.
         external_shipment_id: Text<1, MAX_SHIPMENT_NAME>,
         /// The carrier, such as `DHL`.
@@ -54,6 +56,7 @@ impl TrackShipment {
         let body = ShipmentTracking {
             order_id: Some(order_id.to_string()),
             reference: None,
+            erp_reference: None,
             external_shipment_id: external_shipment_id.to_owned(),
             carrier: tracking.carrier,
             tracking_number: tracking.tracking_number,
@@ -81,6 +84,7 @@ impl Command for TrackShipment {
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let body = self.0;
         let order = named_order::lock(tx, body.order_id.as_deref(), body.reference.as_deref())?;
+        named_order::reject_other_sale(&order, body.erp_reference.as_deref())?;
 
         let shipments = shipment::of_orders(tx.db, &tx.request.tenant_id, &[&order.order_id])?;
         let known = shipments

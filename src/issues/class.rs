@@ -201,6 +201,7 @@ fn classify(code: IssueCode) -> IssueClass {
         C::CheckFailing        => (ErpPoll, Temporary, Alert,         &[QuotesError]),
         C::ParcelNotRecorded   => (ErpPoll, Temporary, Alert,         &[QuotesError]),
         C::ReportInvalid       => (ErpPoll, Temporary, Alert,         &[QuotesError]),
+        C::ReportOfOtherSale   => (ErpPoll, Temporary, Alert,         &[]),
 
         // The connection to a shop
         C::ApiKeyNotReceived   => (ShopPoll, Temporary, Alert, &[QuotesError]),

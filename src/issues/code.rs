@@ -142,6 +142,8 @@ text_enum! {
         ParcelNotRecorded = "parcel_not_recorded",
         /// The ERP's report of the sale breaks the contract, so nothing of it is used.
         ReportInvalid = "report_invalid",
+        /// A question: the ERP reports a sale with another number. Is that the order's sale now?
+        ReportOfOtherSale = "report_of_other_sale",
         /// The check of this order keeps failing, while those of other orders succeed.
         CheckFailing = "check_failing",
         /// The shop's host removes the header that carries the API key.

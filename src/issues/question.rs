@@ -29,6 +29,8 @@ model::token_enum! {
         Shipped = "shipped",
         /// The refund is for pieces that have not left, and they are not shipped.
         Unshipped = "unshipped",
+        /// The sale that the ERP reports is the order's, so its number becomes the `erpReference`.
+        Adopt = "adopt",
         /// The changes of prices that wait are right, and the next round writes them to the shop.
         Approve = "approve",
     }
@@ -49,6 +51,7 @@ impl Answer {
             Answer::Shipped => "For delivered goods: ship the rest",
             Answer::Unshipped => "For goods that have not left",
             Answer::SeparateMoney => "The customer has got both",
+            Answer::Adopt => "Yes: adopt the new number",
             Answer::Approve => "Approve these prices",
         }
     }
@@ -66,6 +69,7 @@ impl IssueCode {
             IssueCode::RefundMayBeReversal => &[A::SameMoney, A::SeparateMoney],
             IssueCode::PaymentMayBeDuplicate => &[A::Twice, A::OnlyOnce],
             IssueCode::RefundedGoodsUnclear => &[A::Shipped, A::Unshipped],
+            IssueCode::ReportOfOtherSale => &[A::Adopt],
             IssueCode::PricesWaiting => &[A::Approve],
             _ => &[],
         }

@@ -479,6 +479,11 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "Ask your administrator to have the ERP's report corrected as the details say. The \
              order is then checked again.",
         ),
+        C::ReportOfOtherSale => (
+            "The order is not checked, because the ERP reports another sale for it: {value}.",
+            "If that sale belongs to another order, ask your administrator to have the ERP's report \
+             corrected. Has it replaced this order's sale?",
+        ),
         C::CheckFailing => (
             "The check of this order keeps failing, so the service misses its shipments and books \
              nothing for it. Other orders are not affected.",

@@ -7,8 +7,8 @@ use model::refund::ReturnedVia;
 use super::duplicate_payment;
 use crate::issues::{Answer, Issue, IssueCode};
 
-/// The event that an operator causes by giving this answer. `None` if the answer only confirms what
-/// the ledger has. Either way the question is closed, and is not asked again for the same subject.
+/// The event that an operator causes by giving this answer. `None` if the answer leaves the ledger
+/// as it is. Either way the question is closed, and is not asked again for the same subject.
 #[must_use]
 pub fn event_of_answer(question: &Issue, answer: Answer) -> Option<LedgerEvent> {
     match answer {
@@ -19,7 +19,11 @@ pub fn event_of_answer(question: &Issue, answer: Answer) -> Option<LedgerEvent> 
             Some(refund_returned(question, ReturnedVia::NotAtAll))
         }
         Answer::OnlyOnce => duplicate_payment::reversal(question),
-        Answer::NeverReturned | Answer::SeparateMoney | Answer::Twice | Answer::Approve => None,
+        Answer::NeverReturned
+        | Answer::SeparateMoney
+        | Answer::Twice
+        | Answer::Adopt
+        | Answer::Approve => None,
         Answer::Shipped => refund_assigned(question, RefundedGoods::Shipped),
         Answer::Unshipped => refund_assigned(question, RefundedGoods::Unshipped),
     }

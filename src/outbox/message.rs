@@ -178,6 +178,8 @@ pub struct Leased {
     pub payload: String,
     /// The order's current ledger, for an ERP that follows it.
     pub ledger: Option<Box<ledger::Ledger>>,
+    /// The ERP's number of the order, for money whose outcome is unknown.
+    pub erp_reference: Option<String>,
     /// The W3C trace id of the command that wrote it.
     pub trace_id: String,
     /// The span of the transaction that wrote it. Empty if tracing was off.
@@ -256,6 +258,7 @@ impl Leased {
             destination_has_confirmed: false,
             fails_alone: false,
             ledger: None,
+            erp_reference: None,
             stalled_at: None,
             restored_at: None,
             resend_requested: false,

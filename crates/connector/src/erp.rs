@@ -408,6 +408,9 @@ pub struct Outgoing {
     /// The order's ledger at the time of this attempt, if the driver [follows](Driver::follows_ledger)
     /// it. `None` if nothing has happened to the order since it was accepted.
     pub ledger: Option<Box<Ledger>>,
+    /// The ERP's number of the sale, if it has given one, and if this attempt may have to look for
+    /// money in the report of that sale.
+    pub erp_reference: Option<String>,
     /// The number of this attempt, from 1.
     pub number: i32,
     /// The earlier attempts that counted against the retry budget. Probes during an outage do not.
@@ -444,6 +447,7 @@ impl Outgoing {
             payload: payload.to_owned(),
             content: Content::read(&document),
             ledger: None,
+            erp_reference: None,
             number,
             counted_attempts: 0,
             now,

@@ -86,3 +86,16 @@ impl Sale {
         self.status == SaleStatus::Cancelled
     }
 }
+
+/// Whether an ERP speaks of another sale than the order's. `stored` is the number with which the ERP
+/// has accepted the order, and `stated` the one that it gives now. A missing number shows nothing.
+///
+/// The order `web/1` is the sale `SO-1`. A receiver that matches references by their beginning finds
+/// the sale of `web/10` instead, and says `SO-10`.
+#[must_use]
+pub fn is_other_sale(stored: Option<&str>, stated: Option<&str>) -> bool {
+    match (stored, stated) {
+        (Some(stored), Some(stated)) => stored != stated,
+        _ => false,
+    }
+}

@@ -351,7 +351,7 @@ fn lookup(schemas: &mut Schemas) -> Operation {
         schemas.input_object(SaleReport::SCHEMA)
     });
     let found = object("The ERP has the order.", [])
-        .property("erpReference", text("The ERP's number of the sale."))
+        .property("erpReference", text("The ERP's number of the sale. A report with another number than the order's is not used."))
         .property("sale", report);
 
     let code = "Only this code proves to a check that the sale is missing.";

@@ -20,6 +20,7 @@ use crate::connections::connectors;
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::{OrderId, TenantId};
+use crate::orders::rows::order;
 use crate::orders::stored_ledger;
 use crate::outbox::attempt::{self, AttemptCode};
 use crate::outbox::{Kind, Leased, PENDING, Queue, State, ordering};
@@ -379,6 +380,13 @@ fn begin_attempts(
         leased.not_found_since = attempt::not_found_since(db, &leased)?;
         leased.fails_alone = fails_alone(db, &leased)?;
 
+        // Only the report of the order's own sale can show whether that money has arrived.
+        let is_money = matches!(leased.kind, Kind::Erp(message_type) if message_type.is_money());
+        if is_money && leased.unknown_since.is_some() {
+            let row = order::find(db, tenant_id, &leased.order_id)?;
+            leased.erp_reference = row.and_then(|row| row.erp_reference);
+        }
+
         all.push(leased);
     }
     Ok(all)
@@ -474,7 +482,7 @@ fn mark_as_leased(
 }
 
 impl Candidate {
-    /// The message as its attempt sees it, without the three fields that take further queries.
+    /// The message as its attempt sees it, without the fields that take further queries.
     fn into_leased(
         self,
         lease: NewLease,
@@ -504,6 +512,7 @@ impl Candidate {
             not_found_since: None,
             fails_alone: false,
             ledger: None,
+            erp_reference: None,
             restored_at: connection.restored_at,
             resend_requested: self.resend_requested != 0,
             destination_changed: self.destination_changed != 0 && self.unknown_since.is_some(),

@@ -89,7 +89,7 @@ on_either_database! {
         relay.drain(&world).await;
 
         let erp = world.caller(TENANT, "erp", &["cancellations:write"]);
-        let cancelled = erp.post("/v1/cancellations", "k", &json!({"reference": "web/1"})).await;
+        let cancelled = erp.post("/v1/cancellations", "k", &json!({"reference": "web/1", "erpReference": "SO-1"})).await;
         relay.drain(&world).await;
 
         assert_eq!(cancelled.expect(200).json()["status"], "cancelled");

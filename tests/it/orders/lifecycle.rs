@@ -760,6 +760,7 @@ impl ErpCase {
         });
         erp::SaleFacts {
             order_id: "o".into(),
+            erp_reference: None,
             mappings: connector::erp::mapping::Mappings::default(),
             ledger: self.refunds.add_to(ledger),
             erased: false,

@@ -51,6 +51,7 @@ fn sale_with((pieces, hour, tracking_number): Parcel) -> Sale {
 fn poll(ledger: &mut Ledger, sale: &Sale) -> String {
     let facts = SaleFacts {
         order_id: "o".into(),
+        erp_reference: None,
         mappings: Mappings::default(),
         ledger: ledger.clone(),
         erased: false,

@@ -195,6 +195,7 @@ impl Service {
         let last = self.comparison.as_ref();
         let facts = SaleFacts {
             order_id: OrderId::from("1"),
+            erp_reference: None,
             mappings: Mappings::default(),
             ledger: self.ledger.clone(),
             erased: false,

@@ -6,6 +6,7 @@ use connector::erp::report::identity_of_money;
 use connector::erp::{MessageType, Outgoing, Report, ReportRequest};
 use connector::http::Response;
 use connector::{Failure, Receipt};
+use ledger::sale::is_other_sale;
 use ledger::sale::report::SaleReport;
 use model::json::{self, Json};
 use model::time::Timestamp;
@@ -175,10 +176,16 @@ fn without_sale(body: &Json) -> Report {
     }
 }
 
-/// Whether the response lists the money of a message. `None` if it has no valid list of that kind.
+/// Whether the response lists the money of a message. `None` if it has no valid list of that kind,
+/// or describes another sale.
 fn lists_money(response: &Response, message: &Outgoing) -> Option<bool> {
     if response.status == 404 {
         return says_sale_not_found(response).then_some(false);
+    }
+
+    let number = erp_reference(response);
+    if is_other_sale(message.erp_reference.as_deref(), number.as_deref()) {
+        return None;
     }
 
     let identity = identity_of_money(message)?;

@@ -44,6 +44,7 @@ impl Transport for ToErp {
             restored_at: leased.restored_at,
             settled_at,
             ledger: leased.ledger.clone(),
+            erp_reference: leased.erp_reference.clone(),
             ..message
         })
     }

@@ -142,6 +142,11 @@ const NINE_BACK_BY_REFERENCE: &str =
 const CHARGEBACK_OF_NO_ORDER: &str =
     r#"{"orderReference":"web/nothing","paymentReference":"pi_8","reference":"dp_1","amount":"1"}"#;
 const SHIP_NOTHING: &str = r#"{"orderId":"nothing","externalShipmentId":"OUT/1"}"#;
+const NUMBERED: Step =
+    Step::Sql("UPDATE orders SET erp_reference = 'SO-1' WHERE order_id = '{orderId}'");
+const SHIP_OTHER_SALE: &str =
+    r#"{"orderId":"{orderId}","erpReference":"SO-2","externalShipmentId":"OUT/1"}"#;
+const CANCEL_OTHER_SALE: &str = r#"{"orderId":"{orderId}","erpReference":"SO-2"}"#;
 const SHIP_MORE: &str = r#"{"orderId":"{orderId}","externalShipmentId":"OUT/2"}"#;
 
 /// The reads.
@@ -557,6 +562,24 @@ pub const REJECTIONS: &[Rejection] = &[
         Code::ShippedTooMuch,
         &[AN_ORDER, SHIPPED],
         post("/v1/shipments", SHIP_MORE),
+    ),
+    rejection(
+        "shipmentsCreate",
+        Code::ErpReferenceMismatch,
+        &[AN_ORDER, NUMBERED],
+        post("/v1/shipments", SHIP_OTHER_SALE),
+    ),
+    rejection(
+        "shipmentsTrack",
+        Code::ErpReferenceMismatch,
+        &[AN_ORDER, NUMBERED, SHIPPED],
+        put("/v1/shipments", &[], SHIP_OTHER_SALE),
+    ),
+    rejection(
+        "cancellationsCreate",
+        Code::ErpReferenceMismatch,
+        &[AN_ORDER, NUMBERED],
+        post("/v1/cancellations", CANCEL_OTHER_SALE),
     ),
     rejection(
         "shipmentsTrack",

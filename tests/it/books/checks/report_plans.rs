@@ -54,6 +54,7 @@ fn facts(line: &Value, events: &str) -> SaleFacts {
 
     SaleFacts {
         order_id: "o".into(),
+        erp_reference: None,
         mappings: Mappings::default(),
         ledger,
         erased: false,
@@ -66,13 +67,14 @@ fn facts(line: &Value, events: &str) -> SaleFacts {
 }
 
 /// The plan for a report in words: its actions, its differences, and in brackets the figures that
-/// it covers. The status is `confirmed` unless `report` has one.
+/// it covers. The sale is `SO-1`, and its status is `confirmed` unless `report` has one.
 fn outcome(facts: &SaleFacts, mut report: Value) -> String {
     if report["status"].is_null() {
         report["status"] = "confirmed".into();
     }
     let sent = json::parse(report.to_string().as_bytes()).expect("it is JSON");
-    let sale = SaleReport::from_json(&sent).and_then(|report| report.to_sale("web/1", None));
+    let number = Some("SO-1".to_owned());
+    let sale = SaleReport::from_json(&sent).and_then(|report| report.to_sale("web/1", number));
 
     let mut words = Vec::new();
     for action in plan(&sale.expect("the report is valid"), facts) {
@@ -138,6 +140,33 @@ fn a_report_with_only_a_status_checks_no_figure() {
         ("", json!({}), "[]"),
         ("pay, post 2, refund 1, hold", json!({}), "[]"),
     ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn nothing_of_another_sale_counts() {
+    let returned = json!([{"lineId": "1", "shipped": 2, "returned": 1}]);
+    let relabelled = json!([{"externalShipmentId": "A", "trackingNumber": "JD2"}]);
+
+    for (events, report, if_it_is_ours) in [
+        ("", json!({"status": "cancelled", "shipments": []}), "cancel"),
+        ("", json!({"shipments": [parcel("A", 2)]}), "ship A(2)"),
+        ("", json!({"lines": lines(3, 0)}), "fulfil"),
+        ("post 2", json!({"shipments": relabelled}), "track A JD2"),
+        ("post 2", json!({"lines": returned}), "return"),
+        ("pay", json!({"payments": []}), "net_paid"),
+    ] {
+        let outcome_with = |stored: Option<&str>, is_current| {
+            let erp_reference = stored.map(str::to_owned);
+            let facts = SaleFacts { erp_reference, is_current, ..facts(&json!({"lineId": "1"}), events) };
+            outcome(&facts, report.clone())
+        };
+
+        assert!(outcome_with(Some("SO-1"), true).starts_with(if_it_is_ours), "{report}");
+        assert!(outcome_with(None, true).starts_with(if_it_is_ours), "{report}");
+        assert_eq!(outcome_with(Some("SO-2"), true), "report_of_other_sale", "{report}");
+        assert_eq!(outcome_with(Some("SO-2"), false), "", "{report}");
+    }
 }
 
 #[test]

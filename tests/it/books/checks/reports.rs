@@ -23,6 +23,8 @@ use support::world::{TENANT, World, on_both_databases, on_either_database, on_po
 
 use crate::books::reconcile::reconcile;
 
+use crate::desk::repairs::Operator;
+
 const SOON: Duration = Duration::from_mins(2);
 
 const REPORTS_SALES: &str = r#"{"reportsSales":true}"#;
@@ -317,6 +319,40 @@ on_either_database! {
         }
     }
 
+    async fn another_sale_counts_only_once_an_operator_has_adopted_its_number(world: World) {
+        let (receiver, shop) = start(&world, REPORTS_SALES);
+        let order_id = sell(&world, &shop, "1").await;
+        world.database().execute("UPDATE orders SET erp_reference = 'SO-1'");
+        let check_sale = async |number: &str, sale: Value| {
+            respond(&receiver, "1", 200, json!({"erpReference": number, "sale": sale}));
+            request_checks(&world, &["web/1"]).await;
+            run_round(&world).await;
+            (check_of(&shop, &order_id).await["verdict"].take(), open_issues(&world))
+        };
+        let asked = (json!("not_checked"), vec![json!("report_of_other_sale")]);
+
+        // The question ends by itself when the receiver is mended.
+        assert_eq!(check_sale("SO-9", json!({"status": "cancelled", "shipments": []})).await, asked);
+        assert_eq!(check_sale("SO-1", json!({"status": "confirmed"})).await, (json!("agrees"), vec![]));
+
+        assert_eq!(check_sale("SO-2", shipped_in_full()).await, asked);
+        assert_eq!(world.count("orders WHERE status = 'confirmed' AND fulfilment = 'open'"), 1);
+        let question = shop.get("/v1/issues").await.expect(200).json()["issues"][0].take();
+        assert_eq!(question["answers"], json!(["adopt"]));
+
+        let operator = Operator::new(&world).await;
+        let page = operator.page("/desk/issues").await;
+        for part in ["another sale for it: SO-2.", "The sale is SO-1 in the ERP.", "adopt the new number"] {
+            assert!(page.contains(part), "no '{part}' in {page}");
+        }
+        let path = format!("/desk/issues/{}/resolve", question["issueId"].as_str().expect("an id"));
+        operator.post(&path, &[("outcome", "answer"), ("answer", "adopt")]).await.expect(303);
+        run_round(&world).await;
+
+        assert_eq!(world.count("orders WHERE erp_reference = 'SO-2' AND fulfilment = 'shipped'"), 1);
+        assert_eq!(open_issues(&world), [""; 0]);
+    }
+
     async fn a_request_during_a_read_causes_another_read(world: World) {
         let (receiver, shop) = start(&world, REPORTS_SALES);
         sell(&world, &shop, "1").await;
@@ -382,13 +418,16 @@ on_either_database! {
         let relay = ManualRelay::new(&world, &[]);
         let listed = json!([{"reference": "pi_1", "amount": 20}]);
 
-        for (number, payments, status, posts) in [
-            ("1", listed, "succeeded", 1),
-            ("2", json!([]), "succeeded", 2),
-            ("3", Value::Null, "unresolved", 1),
+        for (number, reported_sale, payments, status, posts) in [
+            ("1", "SO-1", listed, "succeeded", 1),
+            ("2", "SO-1", json!([]), "succeeded", 2),
+            ("3", "SO-1", Value::Null, "unresolved", 1),
+            ("4", "SO-9", json!([]), "unresolved", 1),
         ] {
             let order_id = sell(&world, &shop, number).await;
-            report(&receiver, number, &json!({"status": "confirmed", "payments": payments}));
+            world.database().execute("UPDATE orders SET erp_reference = 'SO-1'");
+            let sale = json!({"status": "confirmed", "payments": payments});
+            respond(&receiver, number, 200, json!({"erpReference": reported_sale, "sale": sale}));
             receiver.script("POST", &[Action::Cut]);
             let posts_before = receiver.requests("POST");
 

@@ -112,8 +112,15 @@ impl Ours {
             attributed = attributed_money(db, tenant_id, &order, sale)?;
         }
 
+        let erp_reference = if connectors::is_polled(erp) {
+            None
+        } else {
+            row.erp_reference.clone()
+        };
+
         let facts = SaleFacts {
             order_id: row.order_id.clone(),
+            erp_reference,
             mappings: erp.read_mappings()?,
             ledger,
             erased: row.erased_at.is_some(),
@@ -158,7 +165,7 @@ impl Ours {
     #[must_use]
     pub fn is_known(&self, comparison: Option<&Comparison>) -> bool {
         let mut issues = self.issues.clone();
-        self.review_read(&mut issues, Vec::new());
+        plan::update_issues(&mut issues, Vec::new(), &self.facts);
 
         let mut verdict = Verdict::NotChecked;
         if let Some(comparison) = comparison {
@@ -235,7 +242,7 @@ impl Ours {
             }
 
             of_erp::update(db, tenant_id, &order, |issues| {
-                self.review_read(issues, raised);
+                plan::update_issues(issues, raised, &self.facts);
             })?;
 
             let mut progress = BookkeepingProgress::Waiting;
@@ -260,18 +267,6 @@ impl Ours {
             }
             Ok(verdict)
         })
-    }
-
-    /// Raises the issues about parcels, and ends those that this read has shown to be over.
-    fn review_read(&self, issues: &mut IssueList, raised: Vec<Issue>) {
-        // A sale that was read too early does not prove that an earlier issue is over.
-        let ended_codes: &[IssueCode] = if self.facts.is_current {
-            &[IssueCode::ParcelNotRecorded]
-        } else {
-            &[]
-        };
-
-        issues.replace(ended_codes, raised);
     }
 
     /// Advances the bookkeeping of a locked order, and raises and ends its issues.

@@ -8,11 +8,11 @@ use connector::erp::mapping::Mappings;
 use ledger::comparison::{
     AttributedMoney, Comparison, ComparisonContext, RecordedPayment, compare, is_short,
 };
-use ledger::sale::{MatchedLine, Sale, SaleLine, SaleShipment, Unreported};
+use ledger::sale::{MatchedLine, Sale, SaleLine, SaleShipment, Unreported, is_other_sale};
 use ledger::{Fulfilment, Ledger, LedgerEvent, Returns, StateEvent};
 use model::order::OrderLine;
 use order_service::id::OrderId;
-use order_service::issues::{Issue, IssueCode};
+use order_service::issues::{Issue, IssueCode, IssueList};
 use order_service::orders::rows::shipment::{self, Shipment, ShippedLine, Tracking};
 use rust_decimal::Decimal;
 
@@ -24,6 +24,9 @@ const MAX_SHIPMENTS: usize = 100;
 pub struct SaleFacts {
     /// The order's id.
     pub order_id: OrderId,
+    /// The number that a report must have, if it has any. `None` if the order has no number, or if
+    /// the connector finds the sale by an id of its own, which staff cannot change.
+    pub erp_reference: Option<String>,
     /// The mappings of the ERP's connection.
     pub mappings: Mappings,
     /// The order's content, state, money and goods.
@@ -75,6 +78,14 @@ pub enum Action {
 /// Returns what has to be done about an order, in order.
 #[must_use]
 pub fn plan(sale: &Sale, facts: &SaleFacts) -> Vec<Action> {
+    if let Some(question) = about_other_sale(sale, facts) {
+        // An export that is under way may be about to store that very number.
+        if !facts.is_current {
+            return Vec::new();
+        }
+        return vec![Action::Raise(question)];
+    }
+
     let product_codes = facts.product_codes();
 
     let mut sale = sale.clone();
@@ -100,6 +111,46 @@ pub fn plan(sale: &Sale, facts: &SaleFacts) -> Vec<Action> {
     }
 
     planner.actions
+}
+
+/// The question whether to adopt the number of `sale`, if the order has another one. The question's
+/// subject is the new number. Until an operator has answered, nothing of that sale counts.
+#[must_use]
+pub fn about_other_sale(sale: &Sale, facts: &SaleFacts) -> Option<Issue> {
+    let number = sale.number.as_deref()?;
+    if !is_other_sale(facts.erp_reference.as_deref(), Some(number)) {
+        return None;
+    }
+
+    let question = Issue::new(IssueCode::ReportOfOtherSale)
+        .subject(number)
+        .value(number);
+    if sale.is_cancelled() {
+        let warning = "The other sale is cancelled, so adopting its number can cancel the order.";
+        return Some(question.detail(warning));
+    }
+
+    Some(question)
+}
+
+/// Raises the issues that a plan has led to, and ends those that its sale has shown to be over.
+pub fn update_issues(issues: &mut IssueList, raised: Vec<Issue>, facts: &SaleFacts) {
+    const OTHER_SALE: IssueCode = IssueCode::ReportOfOtherSale;
+
+    // A sale that was read too early does not prove that an earlier issue is over.
+    if !facts.is_current {
+        issues.replace(&[], raised);
+        return;
+    }
+
+    // Nor does another sale.
+    if let Some(question) = raised.iter().find(|issue| issue.code == OTHER_SALE) {
+        issues.set(OTHER_SALE, Some(question.clone()));
+        return;
+    }
+
+    issues.set(OTHER_SALE, None);
+    issues.replace(&[IssueCode::ParcelNotRecorded], raised);
 }
 
 /// Whether an order is in a state that its sale should reflect. In any other state, an open export

@@ -10,6 +10,7 @@ use super::lost_money::LostMoney;
 use super::period::Order;
 use super::reexport::ExportState;
 use crate::checks::perform::Findings;
+use crate::checks::plan;
 use crate::differences;
 
 /// The result for one order. Each text is a description for operators.
@@ -72,6 +73,10 @@ pub(super) fn checked(order: &Order, findings: &Findings, listed: Option<&Listed
     let Some(sale) = &ours.sale else {
         return absent(order.row.status, &order.export);
     };
+
+    if let Some(question) = plan::about_other_sale(sale, &ours.facts) {
+        return Comparison::different(question.wording().what_is_wrong);
+    }
 
     // Neither side is going to fulfil this order.
     if order.row.status == Status::Rejected && sale.is_cancelled() {

@@ -276,7 +276,7 @@ fn topic(code: IssueCode) -> &'static str {
         C::ApiKeyNotReceived | C::OrderNotListed => "The shop's orders cannot be fetched",
         C::CheckoutFieldUnread => "A field of the checkout does not reach the ERP",
         C::CheckFailing => "The order cannot be checked",
-        C::ReportInvalid => "The ERP's report cannot be used",
+        C::ReportInvalid | C::ReportOfOtherSale => "The ERP's report cannot be used",
         C::StockUnknown | C::StockRejected => "Some stock is not synced",
         C::PricesWaiting => "Prices wait for approval",
         C::PricesSkipped => "Some prices are not synced",
