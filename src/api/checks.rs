@@ -90,8 +90,9 @@ const CHECKING: SchemaFn = || {
 const COVERS: fn() -> ArrayBuilder = || figures("The figures that were compared.");
 const NOT_CHECKED: fn() -> ArrayBuilder = || {
     figures(
-        "The figures that were not compared, because the order or the ERP does not state them. Tax \
-         is compared only once nothing is left to invoice.",
+        "The figures that were not compared, even if `comparison` shows them. Both sides must state \
+         a figure. Tax waits until nothing is left to invoice, goods until the ERP has planned \
+         them, and net paid until the order has a payment or waits for one.",
     )
 };
 const LINKS: SchemaFn = || schemas::links(&["self", "order"]);
@@ -114,8 +115,8 @@ impl_schema!(CheckSchema, "OrderCheck", |components| {
     schemas::of_struct::<CheckView>().property("comparison", components.output(Comparison::SCHEMA))
 });
 
-/// The fields of a stored comparison that only the next check needs.
-const INTERNAL_FIELDS: &[&str] = &["shippedBefore", "sameCustomer"];
+/// The fields of a stored comparison that only the next check needs, or that `covers` replaces.
+const INTERNAL_FIELDS: &[&str] = &["shippedBefore", "sameCustomer", "skipped"];
 
 /// Removes the [`INTERNAL_FIELDS`], at any depth.
 fn without_internal_fields(json: Json) -> Json {
@@ -171,7 +172,7 @@ fn example() -> Value {
         "orderId": ORDER_ID,
         "verdict": "differs",
         "checking": "running",
-        "covers": ["net_sale", "tax", "net_paid", "goods"],
+        "covers": ["net_sale", "tax", "net_paid", "goods", "hold"],
         "notChecked": [],
         "checkedAt": TIMESTAMP,
         "comparison": {
@@ -182,6 +183,7 @@ fn example() -> Value {
             "taxes": [{"rate": "19", "shop": "6.37", "erp": "5.73"}],
             "shopNetPaid": "39.9",
             "erpNetPaid": "39.9",
+            "erpHolds": false,
             "books": {"total": "35.91", "toInvoice": "0", "reversed": "0", "documents": [invoice]},
             "lines": [
                 {"lineId": "1", "name": "Mug", "ordered": "2", "credited": "0", "shipped": "2", "returned": "0", "open": "0"},

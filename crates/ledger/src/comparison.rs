@@ -2,7 +2,7 @@
 //!
 //! The ledger cannot foresee everything that people do in two systems. Whatever it misses shows up
 //! here as a [`Difference`]: in status, in goods, in the net sale, in tax or in net paid. A
-//! section that the [`Sale`] lacks is not checked.
+//! section that the [`Sale`] lacks is not checked, and [`Comparison::covers`] says what was.
 
 use rust_decimal::Decimal;
 
@@ -54,6 +54,12 @@ pub fn compare(ledger: &Ledger, sale: &Sale, context: &ComparisonContext<'_>) ->
     let goods = GoodsComparison::new(ledger, sale, context.product_codes);
     let mut comparison = Comparison::remembering(ledger, context.last);
     comparison.lines = goods.compared_lines();
+    if !comparison.lines.is_empty() && !goods.can_judge_every_line() {
+        comparison.skipped.push(Figure::Goods);
+    }
+    if !sale.is_cancelled() && !ledger.state().is_cancelled() {
+        comparison.erp_holds = sale.dispatch.map(|dispatch| dispatch == Dispatch::Held);
+    }
 
     let mut losses = Vec::new();
     if goods.has_all_movements() && !sale.lacks(Unreported::Lines) {

@@ -340,7 +340,7 @@ on_both_databases! {
         assert!(list.contains("at 7 % would be booked on") && list.contains("--accept-revenue-account 7"), "{list}");
         assert!(list.contains("<summary>Details for your administrator") && !list.contains("Details: "), "{list}");
         let page = operator.page(&format!("/desk/orders/{}", first.id)).await;
-        for part in ["a setting of the connection", "Checked: net sale, goods.", "Not checked: tax, net paid."] {
+        for part in ["a setting of the connection", "Checked: net sale, goods, permission to ship.", "Not checked: tax, net paid."] {
             assert!(page.contains(part), "{part}: {page}");
         }
 
@@ -457,7 +457,7 @@ on_either_database! {
         order.assert_issue_says(&["cancel the refund's draft credit note", "25.00 EUR with no tax"]);
 
         let check = world.shop().get(&format!("/v1/orders/{}/check", order.id)).await.expect(200).json();
-        assert_eq!(check["covers"], json!(["net_sale", "tax", "goods"]));
+        assert_eq!(check["covers"], json!(["net_sale", "tax", "goods", "hold"]));
         assert_eq!(check["notChecked"], json!(["net_paid"]));
         assert_eq!(check["comparison"]["taxes"], json!([{"rate": "20", "shop": "0", "erp": "4.17"}]));
         let page = Operator::new(&world).await.page(&format!("/desk/orders/{}", order.id)).await;

@@ -51,8 +51,15 @@ pub(super) fn of_kind(kind: DifferenceKind) -> &'static str {
 fn of_comparison(comparison: &Comparison) -> String {
     let field = |kind: &str| format!(r#""kind":"{kind}""#);
 
+    // These fields are younger than the stored digests, and no booking depends on them.
+    let figures = Comparison {
+        erp_holds: None,
+        skipped: Vec::new(),
+        ..comparison.clone()
+    };
+
     // JSON escapes the quotes within a text, so only the field itself can match.
-    let mut json = comparison.to_json().to_string();
+    let mut json = figures.to_json().to_string();
     for difference in &comparison.differences {
         let kind = difference.kind;
         json = json.replace(&field(kind.as_str()), &field(of_kind(kind)));
@@ -405,7 +412,8 @@ mod tests {
 
     fn comparison() -> Comparison {
         let stored = format!(
-            r#"{{"shopNetSale":"100","differences":[{{"kind":"{}","name":"Tea"}}]}}"#,
+            r#"{{"shopNetSale":"100","erpHolds":false,"skipped":["net_paid"],
+                "differences":[{{"kind":"{}","name":"Tea"}}]}}"#,
             DifferenceKind::OutstandingReturn
         );
         let json = model::json::parse(stored.as_bytes()).expect("it is JSON");

@@ -222,6 +222,7 @@ impl CheckView {
                 Figure::Tax => "tax",
                 Figure::NetPaid => "net paid",
                 Figure::Goods => "goods",
+                Figure::Hold => "permission to ship",
             })
             .collect();
 
@@ -266,14 +267,15 @@ impl CheckView {
         }
 
         if comparison.erp_net_paid.is_some() {
+            let label = if comparison.covers(Figure::NetPaid) {
+                "Net paid"
+            } else {
+                "Net paid (not checked)"
+            };
             rows.push(Row {
                 differs: comparison.has(DifferenceKind::NetPaid),
                 is_result: true,
-                ..self.row(
-                    "Net paid",
-                    comparison.shop_net_paid,
-                    comparison.erp_net_paid,
-                )
+                ..self.row(label, comparison.shop_net_paid, comparison.erp_net_paid)
             });
         } else {
             rows.push(Row {
@@ -337,11 +339,17 @@ impl CheckView {
             ),
             is_result: false,
         };
+        let goods_heading = if comparison.covers(Figure::Goods) {
+            "Goods"
+        } else {
+            "Goods (not checked)"
+        };
+
         [
             ("Money", self.amounts(comparison)),
             ("Tax", self.taxes(comparison)),
             ("Payments", self.payments(comparison)),
-            ("Goods", comparison.lines.iter().map(goods).collect()),
+            (goods_heading, comparison.lines.iter().map(goods).collect()),
         ]
     }
 }

@@ -192,6 +192,16 @@ impl<'a> GoodsComparison<'a> {
         self.are_goods_expected() && !self.shortfalls(&lines).is_empty()
     }
 
+    /// Whether a shortfall or an excess of any line would be found. That takes what the ERP is still
+    /// going to ship, which it may not say, or may not have planned yet.
+    pub(super) fn can_judge_every_line(&self) -> bool {
+        if !self.are_goods_expected() || self.ledger.state().is_cancelled() {
+            return false;
+        }
+
+        self.has_all_movements() && self.lines.iter().all(Line::can_be_judged)
+    }
+
     fn are_goods_expected(&self) -> bool {
         !self.sale.is_cancelled() && !self.ledger.balance().is_fully_refunded()
     }
@@ -361,6 +371,11 @@ impl Line<'_> {
     fn name(&self) -> &str {
         let OrderLine { name, sku, .. } = self.ordered;
         name.as_deref().or(sku.as_deref()).unwrap_or_default()
+    }
+
+    /// Whether the ERP says enough about the line to show that it is right.
+    fn can_be_judged(&self) -> bool {
+        self.erp.open.is_some()
     }
 
     /// Whether the goods that had shipped are this line's.

@@ -6,7 +6,8 @@ use rust_decimal::Decimal;
 
 use super::net_paid::{self, Movement};
 use super::{
-    ComparedPayment, Comparison, ComparisonContext, Difference, DifferenceKind, NotBookedYet,
+    ComparedPayment, Comparison, ComparisonContext, Difference, DifferenceKind, Figure,
+    NotBookedYet,
 };
 use crate::ledger::{Ledger, Stop};
 use crate::sale::{ErpId, MoneyBooking, MoneyOrigin, SaleBooks, SaleMoney, payout_name};
@@ -48,6 +49,7 @@ pub(super) fn compare(
     // A customer who buys on account pays the ERP's invoice, and the shop never hears of it.
     let has_payment = ledger.paid() + ledger.paid_ahead() > Decimal::ZERO;
     if !has_payment && ledger.stop() != Some(Stop::AwaitingPayment) {
+        comparison.skipped.push(Figure::NetPaid);
         return;
     }
 

@@ -52,7 +52,7 @@ token_enum! {
 }
 
 token_enum! {
-    /// One of the four figures that a comparison can cover.
+    /// One of the figures that a comparison can cover.
     pub enum Figure {
         /// The total less credits.
         NetSale = "net_sale",
@@ -62,6 +62,8 @@ token_enum! {
         NetPaid = "net_paid",
         /// The quantities of each line.
         Goods = "goods",
+        /// Whether the goods are held back.
+        Hold = "hold",
     }
 }
 
@@ -86,6 +88,9 @@ model::body! {
         /// The money that the ERP has for the order, whoever has booked it. Absent if it could not
         /// be read.
         erp_net_paid: Option<SignedDecimal<15, 6>>,
+        /// Whether the ERP holds the goods back. Absent if it does not say, or if either side is
+        /// cancelled.
+        erp_holds: Option<bool>,
         /// The ERP's figures. Absent if it has no sale.
         books: Option<Books>,
         /// The goods.
@@ -103,6 +108,8 @@ model::body! {
         lost_invoices: List<Document, 0, MAX_LINES>,
         /// What the ERP has shipped so far, which it must still show at the next check.
         shipped_before: List<ShippedBefore, 0, MAX_LINES>,
+        /// The figures that are stated above, but could not be judged.
+        skipped: List<Figure, 0, MAX_LINES>,
         /// Where the two differ.
         differences: List<Difference, 0, MAX_LINES>,
     }
@@ -209,6 +216,7 @@ impl Comparison {
             taxes: Vec::new(),
             shop_net_paid: None,
             erp_net_paid: None,
+            erp_holds: None,
             books: None,
             lines: Vec::new(),
             payments: last.map_or_else(Vec::new, |last| last.payments.clone()),
@@ -216,6 +224,7 @@ impl Comparison {
             unassigned: Vec::new(),
             lost_invoices: last.map_or_else(Vec::new, |last| last.lost_invoices.clone()),
             shipped_before: last.map_or_else(Vec::new, |last| last.shipped_before.clone()),
+            skipped: Vec::new(),
             differences: Vec::new(),
         }
     }
@@ -230,14 +239,19 @@ impl Comparison {
         });
     }
 
-    /// Whether both sides had this figure, so that the verdict covers it.
+    /// Whether this figure was compared, so that the verdict covers it.
     #[must_use]
     pub fn covers(&self, figure: Figure) -> bool {
+        if self.skipped.contains(&figure) {
+            return false;
+        }
+
         match figure {
             Figure::NetSale => self.shop_net_sale.is_some() && self.erp_net_sale.is_some(),
             Figure::Tax => self.erp_tax.is_some(),
             Figure::NetPaid => self.erp_net_paid.is_some(),
             Figure::Goods => !self.lines.is_empty(),
+            Figure::Hold => self.erp_holds.is_some(),
         }
     }
 

@@ -144,6 +144,24 @@ fn a_report_with_only_a_status_checks_no_figure() {
 
 #[test]
 #[rustfmt::skip]
+fn a_figure_that_is_reported_and_skipped_is_not_covered() {
+    let without_open = |shipped: u8| json!([{"lineId": "1", "shipped": shipped}]);
+
+    check([
+        // The customer of an unpaid order may pay the ERP's invoice, so any amount can be right.
+        ("", json!({"payments": []}), "[]"),
+        ("refund 1", json!({"payments": [], "refunds": [{"reference": "re", "amount": 5}]}), "[]"),
+        // Without `open`, only a finished sale shows what the customer gets.
+        ("", json!({"lines": without_open(0)}), "[]"),
+        ("", json!({"lines": without_open(3)}), "fulfil, [goods]"),
+        ("", json!({"lines": without_open(2), "finished": true}), "fulfil, shortfall, [goods]"),
+        ("", json!({"status": "quotation", "lines": lines(0, 0)}), "[]"),
+        ("", json!({"status": "cancelled", "held": false, "lines": lines(0, 3), "shipments": []}), "cancel, []"),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
 fn nothing_of_another_sale_counts() {
     let returned = json!([{"lineId": "1", "shipped": 2, "returned": 1}]);
     let relabelled = json!([{"externalShipmentId": "A", "trackingNumber": "JD2"}]);
@@ -205,7 +223,7 @@ fn shipments_without_lines_are_recorded_and_not_compared() {
     let without_items = json!([{"externalShipmentId": "A"}]);
 
     check([
-        ("", json!({"shipments": [parcel("A", 2)], "held": false}), "ship A(2), []"),
+        ("", json!({"shipments": [parcel("A", 2)], "held": false}), "ship A(2), [hold]"),
         ("", json!({"shipments": [parcel("A", 3)]}), "ship A(3) last, []"),
         ("", json!({"shipments": [parcel("A", 2)], "finished": true}), "ship A(2) last, []"),
         ("", json!({"shipments": without_items}), "ship A(3) last, []"),
@@ -258,9 +276,9 @@ fn lines_without_ids_and_other_units_are_matched_by_their_sku() {
 fn a_hold_is_compared_only_if_it_is_reported() {
     check([
         ("pay, hold", json!({"lines": lines(0, 3)}), "[goods]"),
-        ("pay, hold", json!({"held": false}), "not_stopped, []"),
-        ("pay, hold", json!({"held": true, "lines": lines(0, 0)}), "[goods]"),
-        ("pay", json!({"held": true}), "not_released, []"),
+        ("pay, hold", json!({"held": false}), "not_stopped, [hold]"),
+        ("pay, hold", json!({"held": true, "lines": lines(0, 0)}), "[hold]"),
+        ("pay", json!({"held": true}), "not_released, [hold]"),
     ]);
 }
 
@@ -272,11 +290,11 @@ fn a_cancelled_sale_cancels_its_order_only_if_neither_side_has_a_shipment() {
     check([
         ("", json!({"status": "cancelled", "shipments": []}), "cancel, []"),
         ("", json!({"status": "cancelled"}), "unproven_cancellation, []"),
-        ("", json!({"status": "cancelled", "lines": lines(0, 0)}), "unproven_cancellation, [goods]"),
-        ("", json!({"status": "cancelled", "lines": lines(2, 0), "shipments": []}), "cancelled_sale, [goods]"),
+        ("", json!({"status": "cancelled", "lines": lines(0, 0)}), "unproven_cancellation, []"),
+        ("", json!({"status": "cancelled", "lines": lines(2, 0), "shipments": []}), "cancelled_sale, []"),
         ("", json!({"status": "cancelled", "shipments": [parcel("A", 2)]}), "ship A(2), cancelled_sale, []"),
         ("post 2", json!({"status": "cancelled", "shipments": []}), "cancelled_sale, []"),
-        ("post 2", json!({"status": "cancelled", "lines": all_back, "shipments": [parcel("A", 2)]}), "return, cancelled_sale, outstanding_return, [goods]"),
+        ("post 2", json!({"status": "cancelled", "lines": all_back, "shipments": [parcel("A", 2)]}), "return, cancelled_sale, outstanding_return, []"),
     ]);
 }
 

@@ -353,6 +353,23 @@ on_either_database! {
         assert_eq!(open_issues(&world), [""; 0]);
     }
 
+    async fn what_was_skipped_is_listed_as_not_checked(world: World) {
+        let (receiver, shop) = start(&world, REPORTS_SALES);
+        let order_id = sell(&world, &shop, "1").await;
+        report(&receiver, "1", &json!({"status": "confirmed", "held": false, "lines": [{"lineId": "1", "shipped": 0}],
+            "payments": [], "refunds": [{"amount": 5}]}));
+        run_round(&world).await;
+
+        let check = check_of(&shop, &order_id).await;
+        assert_eq!((&check["verdict"], &check["covers"]), (&json!("agrees"), &json!(["hold"])));
+        assert_eq!(check["notChecked"], json!(["net_sale", "tax", "net_paid", "goods"]));
+
+        let page = Operator::new(&world).await.page(&format!("/desk/orders/{order_id}")).await;
+        for part in ["Checked: permission to ship.", "Net paid (not checked)", "Goods (not checked)"] {
+            assert!(page.contains(part), "no '{part}' in {page}");
+        }
+    }
+
     async fn a_request_during_a_read_causes_another_read(world: World) {
         let (receiver, shop) = start(&world, REPORTS_SALES);
         sell(&world, &shop, "1").await;
