@@ -275,6 +275,7 @@ CREATE TABLE orders (
     booked_by_hand    TEXT,
     reversals         TEXT,
     last_sequence     BIGINT NOT NULL DEFAULT 0,
+    replaced_skus     TEXT,
     PRIMARY KEY (tenant_id, order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
 CREATE INDEX orders_by_channel ON orders (tenant_id, channel, created_at)

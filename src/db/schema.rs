@@ -138,6 +138,15 @@ diesel::table! {
 }
 
 diesel::table! {
+    #[sql_name = "orders"]
+    order_skus (tenant_id, order_id) {
+        tenant_id -> Text,
+        order_id -> Text,
+        replaced_skus -> Nullable<Text>,
+    }
+}
+
+diesel::table! {
     order_checks (tenant_id, order_id) {
         tenant_id -> Text,
         order_id -> Text,

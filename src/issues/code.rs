@@ -116,6 +116,8 @@ text_enum! {
         ShipmentMissing = "shipment_missing",
         /// The ERP ships an order that has to wait, or holds back one that may ship.
         DeliveryDiffers = "delivery_differs",
+        /// The ERP still has a product on a line on which an edit has replaced it.
+        ProductDiffers = "product_differs",
         /// Goods are neither shipped, nor on an open delivery order, nor refunded.
         ShortDelivery = "short_delivery",
         /// The ERP ships goods that the order does not have.

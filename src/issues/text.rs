@@ -449,6 +449,11 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "The shop and the ERP disagree about whether the order may ship.",
             "",
         ),
+        C::ProductDiffers => (
+            "The shop has replaced a product, and the ERP still has {value}.",
+            "Put the new product on the sale and its delivery in the ERP. If the old product has \
+             left, and the customer keeps it, accept the difference.",
+        ),
         C::ShortDelivery => (
             "The ERP has not shipped {value}, and has no delivery for it.",
             "",

@@ -7,7 +7,7 @@
 //! 3. It calls [`Update::apply`].
 
 use connector::erp::{Capabilities, MessageType, Notice, RefundNotice};
-use ledger::{Ledger, LedgerEvent, LedgerRejection, OrderState, StateEvent};
+use ledger::{Ledger, LedgerEvent, LedgerRejection, OrderState, StateEvent, comparison};
 
 use super::decision::{self, OrderDecision};
 use super::rows::order::{self, OrderRow, Status};
@@ -222,6 +222,7 @@ impl<'a> Update<'a> {
         order_check::invalidate(db, self.tenant_id, &self.row.order_id, now)?;
 
         self.save_splits_of_refunds(db)?;
+        self.save_replaced_skus(db)?;
 
         of_erp::update(db, self.tenant_id, self.row, |issues| {
             if let Some(issue) = self.decision.by_hand.clone() {
@@ -234,6 +235,18 @@ impl<'a> Update<'a> {
             money_issues::on_event(issues, &self.event, after);
             decision::review(issues, after, self.erp);
         })
+    }
+
+    /// Remembers the SKUs that an amendment tells the ERP to replace.
+    fn save_replaced_skus(&self, db: &mut Db) -> Result<(), DbError> {
+        // Any other ERP takes a new SKU for a renamed product, and rightly keeps the old one.
+        let follows_skus = self.erp.amends && self.erp.follows_desired_state;
+        if !follows_skus || !matches!(self.event, LedgerEvent::Amended(_)) {
+            return Ok(());
+        }
+
+        let replaced = comparison::replaced_skus(self.before.order(), self.after().order());
+        order::replaced_skus::add(db, self.tenant_id, &self.row.order_id, replaced)
     }
 
     /// Stores anew how each refund is split into credit, repayment and waived money. An event can

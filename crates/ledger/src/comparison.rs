@@ -14,6 +14,7 @@ mod documents;
 mod goods;
 mod money;
 mod net_paid;
+mod product;
 mod result;
 mod shipped;
 mod tax;
@@ -22,6 +23,7 @@ mod tests;
 
 pub use attribution::{CustomerOrder, attribute};
 pub use net_paid::{RecordedPayment, outgoing_left_to_staff};
+pub use product::{ReplacedSku, replaced_skus};
 pub use result::{
     AttributedMoney, ComparedLine, ComparedPayment, ComparedTax, Comparison, Difference,
     DifferenceKind, Figure, NotBookedYet, ShippedBefore,
@@ -34,6 +36,8 @@ use goods::GoodsComparison;
 pub struct ComparisonContext<'a> {
     /// For each of the order's items, the product code that the mappings give it. May be empty.
     pub product_codes: &'a [Option<String>],
+    /// The SKUs that edits have told the ERP to replace.
+    pub replaced_skus: &'a [ReplacedSku],
     /// The order's payments, without those that were booked by hand.
     pub payments: &'a [RecordedPayment],
     /// The ids of the refunds that the service [pays out](crate::booking::BookingOptions::payouts).
@@ -51,7 +55,7 @@ pub struct ComparisonContext<'a> {
 /// the order's messages must have reached the ERP.
 #[must_use]
 pub fn compare(ledger: &Ledger, sale: &Sale, context: &ComparisonContext<'_>) -> Comparison {
-    let goods = GoodsComparison::new(ledger, sale, context.product_codes);
+    let goods = GoodsComparison::new(ledger, sale, context.product_codes, context.replaced_skus);
     let mut comparison = Comparison::remembering(ledger, context.last);
     comparison.lines = goods.compared_lines();
     if !comparison.lines.is_empty() && !goods.can_judge_every_line() {
@@ -135,7 +139,7 @@ pub fn compare_without_sale(ledger: &Ledger, last: Option<&Comparison>) -> Compa
 #[must_use]
 pub fn is_short(ledger: &Ledger, sale: &Sale, product_codes: &[Option<String>]) -> bool {
     !is_only_order_cancelled(ledger, sale)
-        && GoodsComparison::new(ledger, sale, product_codes).is_short()
+        && GoodsComparison::new(ledger, sale, product_codes, &[]).is_short()
 }
 
 fn is_only_order_cancelled(ledger: &Ledger, sale: &Sale) -> bool {

@@ -18,6 +18,7 @@ pub mod channels;
 pub mod debts;
 pub mod excerpt;
 pub mod names;
+pub mod replaced_skus;
 pub mod reversals;
 pub mod sequence;
 mod state;

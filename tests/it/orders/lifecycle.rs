@@ -761,6 +761,7 @@ impl ErpCase {
         erp::SaleFacts {
             order_id: "o".into(),
             erp_reference: None,
+            replaced_skus: Vec::new(),
             mappings: connector::erp::mapping::Mappings::default(),
             ledger: self.refunds.add_to(ledger),
             erased: false,

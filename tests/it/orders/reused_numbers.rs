@@ -52,6 +52,7 @@ fn poll(ledger: &mut Ledger, sale: &Sale) -> String {
     let facts = SaleFacts {
         order_id: "o".into(),
         erp_reference: None,
+        replaced_skus: Vec::new(),
         mappings: Mappings::default(),
         ledger: ledger.clone(),
         erased: false,

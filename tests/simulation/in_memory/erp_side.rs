@@ -196,6 +196,7 @@ impl Service {
         let facts = SaleFacts {
             order_id: OrderId::from("1"),
             erp_reference: None,
+            replaced_skus: Vec::new(),
             mappings: Mappings::default(),
             ledger: self.ledger.clone(),
             erased: false,

@@ -84,6 +84,7 @@ pub fn advice(difference: &Difference, comparison: &Comparison, ledger: &Ledger)
         | D::OutstandingReturn
         | D::LostShipment
         | D::LostInvoice
+        | D::Product
         | D::Payment
         | D::Tax
         | D::RefundTax => return None,

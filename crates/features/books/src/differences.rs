@@ -4,7 +4,7 @@
 //! The *gap* of a difference is the ERP's figure less the shop's. If the net sale is 100 in the
 //! shop and 90 in the ERP, the gap is -10.
 
-use ledger::comparison::{Comparison, Difference, DifferenceKind};
+use ledger::comparison::{ComparedLine, Comparison, Difference, DifferenceKind};
 use ledger::{Ledger, tolerance};
 use order_service::orders::money_issues::format_money;
 use rust_decimal::Decimal;
@@ -15,6 +15,7 @@ use super::bookkeeping::BookkeepingProgress;
 use super::{digest_input, tax_issues};
 use connector::erp::Capabilities;
 use model::money::Currency;
+use model::order::diff::ChangedField;
 use order_service::issues::{Issue, IssueCode, IssueList, IssueState};
 use order_service::orders::rows::order_check::Verdict;
 use order_service::orders::{decision, money_issues};
@@ -218,6 +219,11 @@ fn explains(cause: &Issue, difference: IssueCode) -> bool {
             return difference == IssueCode::DeliveryDiffers;
         }
 
+        if difference == IssueCode::ProductDiffers {
+            let mut fields = changes.iter().map(|change| change.field);
+            return fields.any(|field| matches!(field, ChangedField::Sku | ChangedField::Product));
+        }
+
         // Net paid differs until staff have corrected the payment or the payout by hand.
         if difference == IssueCode::PaymentDiffers {
             return changes.iter().any(decision::is_of_money);
@@ -337,6 +343,7 @@ fn code_of(difference: &Difference, comparison: &Comparison) -> IssueCode {
         D::LostInvoice => IssueCode::InvoiceMissing,
         D::NotStopped | D::NotReleased => IssueCode::DeliveryDiffers,
         D::OutstandingReturn => IssueCode::GoodsReturned,
+        D::Product => IssueCode::ProductDiffers,
         D::Shortfall => IssueCode::ShortDelivery,
         D::Excess => IssueCode::ExcessDelivery,
         D::NetSale if also_has(D::ActiveSale) => IssueCode::ReopenedInErp,
@@ -364,6 +371,7 @@ fn issue_about(
         DifferenceKind::Shortfall | DifferenceKind::Excess | DifferenceKind::LostShipment => {
             issue = issue.value(&list_goods(differences));
         }
+        DifferenceKind::Product => issue = issue.value(&list_replaced_products(comparison, ledger)),
         DifferenceKind::LostInvoice => issue = issue.value(&list_lost_invoices(comparison, ledger)),
         _ => {}
     }
@@ -447,6 +455,18 @@ fn list_goods(differences: &[&Difference]) -> String {
     lines.join(", ")
 }
 
+/// Lists the products that the ERP should no longer have: `MUG instead of ABC`.
+fn list_replaced_products(comparison: &Comparison, ledger: &Ledger) -> String {
+    let describe = |compared: &ComparedLine| {
+        let in_erp = compared.replaced_sku.as_ref()?;
+        let line = ledger.order().line(compared.line_id.as_deref()?)?;
+        Some(format!("{in_erp} instead of {}", line.sku.as_ref()?))
+    };
+
+    let products: Vec<String> = comparison.lines.iter().filter_map(describe).collect();
+    products.join(", ")
+}
+
 /// Lists the invoices that have vanished: `INV/2027/00017 (39.90 EUR)`.
 fn list_lost_invoices(comparison: &Comparison, ledger: &Ledger) -> String {
     let mut invoices = Vec::new();
@@ -523,16 +543,18 @@ fn state_figures(difference: &Difference, ledger: &Ledger) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use model::order::diff::{ChangedField, OrderChange};
+    use model::order::diff::OrderChange;
 
     use super::*;
 
     #[test]
-    fn a_payout_that_is_left_to_staff_explains_only_net_paid() {
+    fn a_rejected_change_explains_only_a_difference_in_what_it_changes() {
         for (field, difference, expected) in [
             (ChangedField::Payout, IssueCode::PaymentDiffers, true),
             (ChangedField::Payout, IssueCode::NetSaleDiffers, false),
             (ChangedField::Total, IssueCode::PaymentDiffers, false),
+            (ChangedField::Sku, IssueCode::ProductDiffers, true),
+            (ChangedField::Quantity, IssueCode::ProductDiffers, false),
         ] {
             let change = OrderChange {
                 field,

@@ -301,6 +301,7 @@ impl CheckView {
             D::OutstandingReturn => {
                 Some("Goods have come back, and are neither refunded nor sent again.")
             }
+            D::Product => Some("The ERP still has a product that an edit has replaced."),
             D::LostShipment => Some("The ERP no longer has a shipment that it had reported."),
             D::LostInvoice => Some("The ERP no longer has an invoice that it had posted."),
             D::Payment => Some("A payment has another amount in the ERP."),
@@ -321,7 +322,10 @@ impl CheckView {
     /// The tables, each with its heading.
     fn tables(&self, comparison: &Comparison) -> [(&'static str, Vec<Row>); 4] {
         let goods = |line: &ComparedLine| Row {
-            label: line.name.clone(),
+            label: match &line.replaced_sku {
+                Some(sku) => format!("{} ({sku} in the ERP)", line.name),
+                None => line.name.clone(),
+            },
             shop: quantities(&[(line.ordered, "ordered"), (line.credited, "credited")]),
             erp: quantities(&[
                 (line.shipped, "shipped"),
@@ -333,6 +337,7 @@ impl CheckView {
                 &[
                     DifferenceKind::Shortfall,
                     DifferenceKind::Excess,
+                    DifferenceKind::Product,
                     DifferenceKind::LostShipment,
                 ],
                 Some(&line.name),

@@ -4,6 +4,7 @@ use model::order::OrderLine;
 use model::shipment::Shipment;
 use rust_decimal::Decimal;
 
+use super::product::{Product, ReplacedSku};
 use super::shipped::Loss;
 use super::{ComparedLine, Difference, DifferenceKind, ShippedBefore};
 use crate::ledger::{Goods, Ledger};
@@ -53,6 +54,7 @@ struct Line<'a> {
     sold: Option<&'a SaleLine>,
     ours: Goods,
     erp: ErpGoods,
+    product: Product<'a>,
 }
 
 /// The goods of an order beside those of its sale.
@@ -71,6 +73,7 @@ impl<'a> GoodsComparison<'a> {
         ledger: &'a Ledger,
         sale: &'a Sale,
         product_codes: &[Option<String>],
+        replaced_skus: &'a [ReplacedSku],
     ) -> GoodsComparison<'a> {
         let mut comparison = GoodsComparison {
             ledger,
@@ -87,7 +90,7 @@ impl<'a> GoodsComparison<'a> {
 
         let matched = sale.match_lines(ledger.order(), product_codes);
         for line in matched.iter().filter(|line| !line.is_service()) {
-            comparison.add_ordered_line(*line);
+            comparison.add_ordered_line(*line, Product::of(*line, replaced_skus));
         }
         for sold in sold_lines {
             let is_matched = matched
@@ -101,7 +104,8 @@ impl<'a> GoodsComparison<'a> {
         comparison
     }
 
-    fn add_ordered_line(&mut self, MatchedLine { ordered, sold }: MatchedLine<'a>) {
+    fn add_ordered_line(&mut self, line: MatchedLine<'a>, product: Product<'a>) {
+        let MatchedLine { ordered, sold } = line;
         let mut erp = sold
             .map(|sold| ErpGoods::of(sold, Some(ordered)))
             .unwrap_or_default();
@@ -117,6 +121,7 @@ impl<'a> GoodsComparison<'a> {
             sold,
             ours: self.ledger.goods_of(ordered),
             erp,
+            product,
         });
     }
 
@@ -146,7 +151,10 @@ impl<'a> GoodsComparison<'a> {
 
         for line in &self.lines {
             let line_id = line.ordered.line_id.clone();
-            compared.push(compared_line(line_id, line.name(), line.ours, &line.erp));
+            compared.push(ComparedLine {
+                replaced_sku: line.replaced_sku().map(str::to_owned),
+                ..compared_line(line_id, line.name(), line.ours, &line.erp)
+            });
         }
         for (name, erp) in &self.other_lines {
             compared.push(compared_line(None, name, Goods::default(), erp));
@@ -179,6 +187,14 @@ impl<'a> GoodsComparison<'a> {
         }
 
         if self.are_goods_expected() {
+            // The quantities of a wrong product say nothing about the right one.
+            for line in &intact_lines {
+                if line.replaced_sku().is_some() {
+                    differences.push(without_figures(DifferenceKind::Product, line.name()));
+                }
+            }
+            intact_lines.retain(|line| line.replaced_sku().is_none());
+
             differences.extend(self.shortfalls(&intact_lines));
             differences.extend(self.excesses(&intact_lines));
         }
@@ -276,7 +292,7 @@ impl<'a> GoodsComparison<'a> {
 
         // A sum of components would be read as a number of kits.
         if loss.before.is_kit {
-            return lost_without_figures(name);
+            return without_figures(DifferenceKind::LostShipment, name);
         }
 
         let [before, now] = quantities;
@@ -295,7 +311,10 @@ impl<'a> GoodsComparison<'a> {
 
         let shipments = self.ledger.shipments();
         let lost = shipments.iter().find(|one| one.items.is_empty())?;
-        Some(lost_without_figures(&lost.external_shipment_id))
+        Some(without_figures(
+            DifferenceKind::LostShipment,
+            &lost.external_shipment_id,
+        ))
     }
 
     /// Those of `lines` of which the ERP is going to ship too little.
@@ -375,7 +394,15 @@ impl Line<'_> {
 
     /// Whether the ERP says enough about the line to show that it is right.
     fn can_be_judged(&self) -> bool {
-        self.erp.open.is_some()
+        self.erp.open.is_some() && self.product != Product::Unknown
+    }
+
+    /// The ERP's SKU, if an edit has replaced it.
+    fn replaced_sku(&self) -> Option<&str> {
+        match self.product {
+            Product::Replaced(sku) => Some(sku),
+            Product::AsOrdered | Product::Unknown => None,
+        }
     }
 
     /// Whether the goods that had shipped are this line's.
@@ -421,12 +448,13 @@ fn compared_line(line_id: Option<String>, name: &str, ours: Goods, erp: &ErpGood
         shipped: erp.shipped,
         returned: erp.returned,
         open: erp.open,
+        replaced_sku: None,
     }
 }
 
-fn lost_without_figures(name: &str) -> Difference {
+fn without_figures(kind: DifferenceKind, name: &str) -> Difference {
     Difference {
-        kind: DifferenceKind::LostShipment,
+        kind,
         name: Some(name.to_owned()),
         shop: None,
         erp: None,

@@ -28,6 +28,9 @@ token_enum! {
         Shortfall = "shortfall",
         /// The customer gets too much of a line.
         Excess = "excess",
+        /// A line still has a product in the ERP that an edit has replaced. The difference names the
+        /// line, and has no figures.
+        Product = "product",
         /// Invoices less credit notes are not the net sale.
         NetSale = "net_sale",
         /// A booked payment has another amount, or is gone. No comparison finds this kind, but a
@@ -140,6 +143,8 @@ model::body! {
         returned: SignedDecimal<15, 6>,
         /// What the ERP's open deliveries hold. Absent while it has not planned them.
         open: Option<SignedDecimal<15, 6>>,
+        /// The ERP's SKU, if an edit has replaced it with another one.
+        replaced_sku: Option<Text<1, 255>>,
     }
 
     /// The most that the ERP has ever shown as shipped of one of its lines.

@@ -53,6 +53,7 @@ impl Case {
         let attributed = attribute(unassigned, &self.customer_order("1", 1), &[]);
         let context = ComparisonContext {
             product_codes: &[],
+            replaced_skus: &[],
             payments: &self.payments,
             payouts: &self.payouts,
             attributed: &attributed,

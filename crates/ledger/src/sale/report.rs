@@ -74,7 +74,8 @@ model::body! {
     pub struct ReportedLine {
         /// The `lineId` of the order's line. Absent for a line that staff have added.
         line_id: Option<Text<1, 64>>,
-        /// The product's code. It identifies a line that has no `lineId`.
+        /// The product's code. It identifies a line that has no `lineId`. It may be a code of the
+        /// ERP's own, and differs only if it is a SKU that an edit has replaced on this line.
         sku: Option<Text<1, 255>>,
         /// All that has left the warehouse, including replacements.
         shipped: UnsignedDecimal<9, 6>,

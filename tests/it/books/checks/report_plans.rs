@@ -2,7 +2,7 @@
 
 use books::checks::plan::{Action, SaleFacts, plan};
 use connector::erp::mapping::Mappings;
-use ledger::comparison::{Figure, RecordedPayment};
+use ledger::comparison::{Figure, RecordedPayment, replaced_skus};
 use ledger::sale::report::SaleReport;
 use ledger::{Ledger, LedgerEvent, StateEvent};
 use model::body::Body;
@@ -55,6 +55,7 @@ fn facts(line: &Value, events: &str) -> SaleFacts {
     SaleFacts {
         order_id: "o".into(),
         erp_reference: None,
+        replaced_skus: Vec::new(),
         mappings: Mappings::default(),
         ledger,
         erased: false,
@@ -247,6 +248,36 @@ fn a_posted_shipment_counts_once_and_is_missed_only_by_the_lines() {
         ("post 2", json!({"lines": lines(2, 1), "shipments": []}), "[goods]"),
         ("post 2", json!({"lines": lines(0, 3), "shipments": []}), "lost_shipment, [goods]"),
     ]);
+}
+
+#[test]
+fn a_reported_sku_differs_only_if_an_edit_has_replaced_it_on_that_line() {
+    // The line begins with MUG, and edits give it these SKUs.
+    for (edits, reported, expected) in [
+        ("", Some("10042"), "[goods]"),
+        ("ABC", Some("ABC"), "[goods]"),
+        ("ABC", Some("MUG"), "product, [goods]"),
+        ("ABC XYZ", Some("MUG"), "product, [goods]"),
+        ("ABC MUG", Some("MUG"), "[goods]"),
+        ("ABC MUG", Some("ABC"), "product, [goods]"),
+        // Nothing shows which of the two products the ERP means.
+        ("ABC", Some("10042"), "[]"),
+        ("ABC", None, "[]"),
+    ] {
+        let mut facts = facts(&json!({"lineId": "1"}), "");
+        for sku in edits.split_whitespace() {
+            let mut order = facts.ledger.order().clone();
+            order.items[0].sku = Some(sku.to_owned());
+
+            let replaced = replaced_skus(facts.ledger.order(), &order);
+            facts.replaced_skus.extend(replaced);
+            let edit = LedgerEvent::Amended(Box::new(order));
+            facts.ledger = facts.ledger.apply(&edit).expect("the order can be edited");
+        }
+
+        let report = json!({"lines": [{"lineId": "1", "sku": reported, "shipped": 0, "open": 3}]});
+        assert_eq!(outcome(&facts, report), expected, "{edits}: {reported:?}");
+    }
 }
 
 #[test]

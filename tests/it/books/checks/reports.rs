@@ -7,6 +7,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use futures_util::future::join;
+use order_service::commands::amend_order::AmendOrder;
 use order_service::connections::connection::{Connection, Destination};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -14,7 +15,7 @@ use support::erp::{FakeErp, Request, Step, http_response};
 use support::http::{Caller, send};
 use support::relay::{
     ManualRelay, SECRET, connect_sandbox, end_settle_window, make_due, poll_erps, relay_config,
-    remote, set,
+    remote, set, submit,
 };
 use support::scripted::{Action, Behaviour, Scripted};
 use support::transaction::OpenTransaction;
@@ -28,6 +29,8 @@ use crate::desk::repairs::Operator;
 const SOON: Duration = Duration::from_mins(2);
 
 const REPORTS_SALES: &str = r#"{"reportsSales":true}"#;
+
+const FOLLOWS_AND_REPORTS: &str = r#"{"accepts":"all","reportsSales":true}"#;
 
 /// The settings of a service that delivers and checks by itself.
 const RUNNING: &[(&str, &str)] = &[
@@ -368,6 +371,29 @@ on_either_database! {
         for part in ["Checked: permission to ship.", "Net paid (not checked)", "Goods (not checked)"] {
             assert!(page.contains(part), "no '{part}' in {page}");
         }
+    }
+
+    async fn a_product_that_was_replaced_before_the_first_check_differs(world: World) {
+        let (receiver, shop) = start(&world, FOLLOWS_AND_REPORTS);
+        let order_id = sell(&world, &shop, "1").await;
+        let mut edited = mugs("1");
+        edited["items"][0]["sku"] = json!("ABC");
+        submit::<AmendOrder>(&world, &order_id, &edited).await;
+        ManualRelay::new(&world, &[]).drain(&world).await;
+        let with_sku = |sku: &str| json!({"status": "confirmed", "lines": [{"lineId": "1", "sku": sku, "shipped": 0, "open": 2}]});
+
+        report(&receiver, "1", &with_sku("MUG"));
+        run_round(&world).await;
+        let check = check_of(&shop, &order_id).await;
+        assert_eq!((&check["verdict"], open_issues(&world)), (&json!("differs"), vec![json!("product_differs")]));
+        assert_eq!(check["comparison"]["differences"], json!([{"kind": "product", "name": "ABC"}]));
+        let page = Operator::new(&world).await.page(&format!("/desk/orders/{order_id}")).await;
+        assert!(page.contains("still has MUG instead of ABC.") && page.contains("ABC (MUG in the ERP)"), "{page}");
+
+        report(&receiver, "1", &with_sku("ABC"));
+        request_checks(&world, &["web/1"]).await;
+        run_round(&world).await;
+        assert_eq!((&check_of(&shop, &order_id).await["verdict"], open_issues(&world)), (&json!("agrees"), vec![]));
     }
 
     async fn a_request_during_a_read_causes_another_read(world: World) {

@@ -112,15 +112,18 @@ impl Ours {
             attributed = attributed_money(db, tenant_id, &order, sale)?;
         }
 
-        let erp_reference = if connectors::is_polled(erp) {
-            None
-        } else {
-            row.erp_reference.clone()
-        };
+        // Only a report has to show that it is about this sale, and about its present products.
+        let mut erp_reference = None;
+        let mut replaced_skus = Vec::new();
+        if !connectors::is_polled(erp) {
+            erp_reference.clone_from(&row.erp_reference);
+            replaced_skus = order::replaced_skus::of_order(db, tenant_id, &row.order_id)?;
+        }
 
         let facts = SaleFacts {
             order_id: row.order_id.clone(),
             erp_reference,
+            replaced_skus,
             mappings: erp.read_mappings()?,
             ledger,
             erased: row.erased_at.is_some(),

@@ -6,7 +6,7 @@
 
 use connector::erp::mapping::Mappings;
 use ledger::comparison::{
-    AttributedMoney, Comparison, ComparisonContext, RecordedPayment, compare, is_short,
+    AttributedMoney, Comparison, ComparisonContext, RecordedPayment, ReplacedSku, compare, is_short,
 };
 use ledger::sale::{MatchedLine, Sale, SaleLine, SaleShipment, Unreported, is_other_sale};
 use ledger::{Fulfilment, Ledger, LedgerEvent, Returns, StateEvent};
@@ -27,6 +27,8 @@ pub struct SaleFacts {
     /// The number that a report must have, if it has any. `None` if the order has no number, or if
     /// the connector finds the sale by an id of its own, which staff cannot change.
     pub erp_reference: Option<String>,
+    /// The SKUs that edits have told the ERP to replace.
+    pub replaced_skus: Vec<ReplacedSku>,
     /// The mappings of the ERP's connection.
     pub mappings: Mappings,
     /// The order's content, state, money and goods.
@@ -519,6 +521,7 @@ impl Planner<'_> {
     fn compare(&mut self) {
         let context = ComparisonContext {
             product_codes: &self.product_codes,
+            replaced_skus: &self.facts.replaced_skus,
             payments: &self.facts.payments,
             payouts: &self.facts.payouts,
             attributed: &self.facts.attributed,

@@ -266,6 +266,7 @@ fn topic(code: IssueCode) -> &'static str {
         }
         C::DeliveryDiffers
         | C::ShipmentMissing
+        | C::ProductDiffers
         | C::ExcessDelivery
         | C::ShortDelivery
         | C::RefundedGoodsUnclear
