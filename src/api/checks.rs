@@ -66,6 +66,10 @@ struct CheckView {
     covers: Vec<&'static str>,
     #[schema(schema_with = NOT_CHECKED)]
     not_checked: Vec<&'static str>,
+    /// The open issues behind the verdict `differs`. One of them can be about something that is in
+    /// no figure, such as a cancellation that the ERP has declined.
+    #[schema(inline)]
+    issues: Vec<CauseView>,
     /// When the ERP had these figures, in UTC.
     #[schema(required, format = DateTime)]
     checked_at: Option<String>,
@@ -74,6 +78,18 @@ struct CheckView {
     comparison: Option<Json>,
     #[schema(schema_with = LINKS)]
     links: Links,
+}
+
+/// An issue of `GET /v1/issues`.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct CauseView {
+    /// The id by which the issue is resolved.
+    issue_id: String,
+    /// What kind of issue it is, such as `cancel_rejected`.
+    code: &'static str,
+    /// What is wrong, and what to do.
+    detail: String,
 }
 
 const VERDICT: SchemaFn = || {
@@ -134,9 +150,9 @@ fn without_internal_fields(json: Json) -> Json {
 }
 
 fn find(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<String>, DbError> {
-    if order::find(db, tenant_id, order_id)?.is_none() {
+    let Some(order) = order::find(db, tenant_id, order_id)? else {
         return Ok(None);
-    }
+    };
     let (check, checking) = verdicts::of_order(db, tenant_id, order_id)?;
     let path = order_path(order_id);
 
@@ -149,6 +165,12 @@ fn find(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<
         }
     }
 
+    let causes = verdicts::causes(db, tenant_id, &order, check.verdict)?;
+    let issues = causes.into_iter().map(|cause| CauseView {
+        code: cause.issue.code.as_str(),
+        detail: cause.issue.main_text(),
+        issue_id: cause.issue_id,
+    });
     let comparison = check.comparison.as_ref().map(Body::to_json);
 
     Ok(Some(to_json(&CheckView {
@@ -157,6 +179,7 @@ fn find(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result<Option<
         checking: checking.as_str(),
         covers,
         not_checked,
+        issues: issues.collect(),
         checked_at: check.checked_at.map(db::rfc3339),
         comparison: comparison.map(without_internal_fields),
         links: Links::default()
@@ -174,6 +197,11 @@ fn example() -> Value {
         "checking": "running",
         "covers": ["net_sale", "tax", "net_paid", "goods", "hold"],
         "notChecked": [],
+        "issues": [{
+            "issueId": "iss_01a2d6b3061e7c0f9d2b5e8a47c1f0b3",
+            "code": "net_sale_differs",
+            "detail": "The net sale is 39.90 EUR in the shop and 35.91 EUR in the ERP.",
+        }],
         "checkedAt": TIMESTAMP,
         "comparison": {
             "shopNetSale": "39.9",

@@ -71,6 +71,13 @@ impl Issue {
         let advice = self.params.advice.as_deref().unwrap_or(advice_of_code);
         let mut parts = vec![detail, advice.to_owned()];
 
+        // The value of a declined cancellation is the ERP's reason, which decides what to do.
+        if self.code == IssueCode::CancelRejected
+            && let Some(reason) = &self.params.value
+        {
+            parts.insert(0, as_sentence(reason));
+        }
+
         if let Some(erp_reference) = &self.params.erp_reference {
             // A question has to stay next to its answers.
             let has_answers = self.code.is_question() || !self.offered_choices().is_empty();

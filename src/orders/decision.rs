@@ -466,6 +466,8 @@ fn review_declined_cancellation(issues: &mut IssueList, ledger: &Ledger) {
     }
 
     if let Some(issue) = cancel_declined(ledger) {
+        let known = issues.open(issue.code).next();
+        let issue = with_known_reason(issue, known);
         issues.raise(issue);
         return;
     }
@@ -551,6 +553,22 @@ pub fn cancel_rejected(reason: &str, ledger: &Ledger) -> Issue {
 
     let reason = reason.trim_end_matches('.');
     Issue::new(IssueCode::CancelRejected).detail(&format!("{reason}. {about_goods}"))
+}
+
+/// Gives the open issues about a declined cancellation the ERP's `reason`, as their value.
+pub fn note_why_declined(issues: &mut IssueList, reason: &str) {
+    let open: Vec<Issue> = issues.open(IssueCode::CancelRejected).cloned().collect();
+    for issue in open {
+        issues.raise(issue.value(reason));
+    }
+}
+
+/// The issue of a declined cancellation, with the ERP's reason that the `known` issue has. The ERP
+/// gives its reason once, and the issue is raised again whenever the order changes.
+#[must_use]
+pub fn with_known_reason(mut issue: Issue, known: Option<&Issue>) -> Issue {
+    issue.params.value = known.and_then(|known| known.params.value.clone());
+    issue
 }
 
 /// The issue of money that the customer has yet to get back, if there is any.

@@ -267,6 +267,12 @@ impl<'a> OrderOfMessage<'a> {
                 issues::on_cancel_rejected(self.db, tenant_id, row, transition.operation_id)?;
                 self.change_state(StateEvent::CancelDeclined)?;
                 lifecycle::report_declined_cancellation(self.db, tenant_id, row)?;
+
+                if let Some(failure) = transition.failure {
+                    issues::of_erp::update(self.db, tenant_id, row, |issues| {
+                        decision::note_why_declined(issues, &failure.to_string());
+                    })?;
+                }
             }
             (OrderCancelled, State::Abandoned) => self.change_state(StateEvent::CancelAbandoned)?,
 

@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use diesel::prelude::*;
 
-use super::rows::order::Status;
+use super::rows::order::{OrderRow, Status};
 use super::rows::order_check::{self, Check, RECENT, Verdict};
 use crate::connections::connection::{self, Connection, Destination};
 use crate::connections::connectors;
+use crate::connections::shop::OrderKey;
 use crate::db::schema::{connections, order_checks, orders};
 use crate::db::{Cursor, Db, DbError, Timestamp, Unprepared};
 use crate::id::{OrderId, TenantId};
+use crate::issues::{self, StoredIssue};
 use crate::{after_cursor, on_db};
 
 /// A poll that is this far behind has stopped, even if it has recorded no error.
@@ -78,6 +80,26 @@ pub fn of_order(
 
     let check = order_check::of_order(db, tenant_id, order_id)?;
     Ok((check, checking))
+}
+
+/// The open issues because of which an order has the verdict [`Verdict::Differs`]. Empty for any
+/// other verdict.
+///
+/// The ERP declines a cancellation, because the goods have left. Every figure is then the same on
+/// both sides, and only that issue says what differs.
+pub fn causes(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+    verdict: Verdict,
+) -> Result<Vec<StoredIssue>, DbError> {
+    if verdict != Verdict::Differs {
+        return Ok(Vec::new());
+    }
+
+    let mut causes = issues::open_of_order(db, &OrderKey::of_issues(tenant_id, order))?;
+    causes.retain(|open| open.issue.code.is_difference() || open.issue.code.explains_difference());
+    Ok(causes)
 }
 
 /// A part of a list of orders, which is sorted newest first.

@@ -280,6 +280,7 @@ on_either_database! {
         assert_eq!(codes(&world), ["cancel_rejected"]);
         save(&world, &shop, &mugs(9, "processing", 2)).await;
         assert_eq!(codes(&world), ["cancel_rejected"], "the shop knows nothing of it");
+        assert!(text(&world).contains("422: it is packed."), "{}", text(&world));
         close(&world).await;
         save(&world, &shop, &mugs(10, "processing", 2)).await;
         assert_eq!(codes(&world), NO_ISSUES);

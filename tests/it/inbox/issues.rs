@@ -258,10 +258,11 @@ on_either_database! {
         assert!(has(&world, "change_rejected"), "{:?}", codes(&world));
         send(&world, &shop, &order("05b", json!({"status": "cancelled"}))).await;
         close_all(&world);
-        erp.script(&[Step::Reject("no")]);
+        erp.script(&[Step::Reject("it is packed")]);
         relay.drain(&world).await;
         work(&world, &inbox(&world, &[])).await;
         assert!(has(&world, "cancel_rejected"), "{:?}", codes(&world));
+        assert_eq!(world.count("issues WHERE state = 'open' AND params LIKE '%422: it is packed%'"), 1);
         assert_eq!(["orders_issues", "orders_issues_refunds"].map(|name| figure(&world, name)), [Some(1), Some(0)]);
         assert_eq!(["orders_issues_dead_letters", "orders_issues_failing_events"].map(|name| figure(&world, name)), [Some(0); 2], "nobody is woken up");
     }

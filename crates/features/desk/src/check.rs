@@ -7,7 +7,7 @@ use model::money::Currency;
 use order_service::access::audit_log::Decision;
 use order_service::db::{Db, DbError};
 use order_service::id::TenantId;
-use order_service::issues;
+use order_service::issues::{self, StoredIssue};
 use order_service::orders::rows::order::OrderRow;
 use order_service::orders::rows::order_check::{Check, STAFF, Verdict};
 use order_service::orders::verdicts::{self, Checking};
@@ -29,6 +29,8 @@ pub struct CheckView {
     check: Check,
     checking: Checking,
     acceptance: Option<Decision>,
+    /// The open issues behind the verdict that the two sides differ.
+    causes: Vec<StoredIssue>,
     balance: Balance,
     currency: Option<Currency>,
 }
@@ -68,6 +70,7 @@ impl CheckView {
         let (check, checking) = verdicts::of_order(db, tenant_id, &order.order_id)?;
         Ok(CheckView {
             acceptance: acceptance(db, tenant_id, order, &check)?,
+            causes: verdicts::causes(db, tenant_id, order, check.verdict)?,
             check,
             checking,
             balance: ledger.balance(),

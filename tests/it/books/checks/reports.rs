@@ -41,11 +41,13 @@ const RUNNING: &[(&str, &str)] = &[
     SECRET,
 ];
 
-/// A receiver that accepts every message, and responds to a lookup as the test has said.
+/// A receiver that responds as the test has said, and otherwise accepts every message.
 #[derive(Default)]
 struct Reports {
     /// The status and the body of each order's lookup, by the order's number.
     responses: HashMap<String, (u16, Value)>,
+    /// Whether it rejects every message, as it would a cancellation that comes too late.
+    declines: bool,
     /// Runs once, while the next lookup is in progress.
     during_next_lookup: Option<Box<dyn FnOnce() + Send>>,
 }
@@ -60,6 +62,9 @@ impl Behaviour for Reports {
     }
 
     fn execute(&mut self, request: &Request) -> String {
+        if request.method == "POST" && self.declines {
+            return http_response(422, "", r#"{"message":"Goods have left already."}"#);
+        }
         if request.method == "POST" {
             return http_response(200, "", "{}");
         }
@@ -394,6 +399,26 @@ on_either_database! {
         request_checks(&world, &["web/1"]).await;
         run_round(&world).await;
         assert_eq!((&check_of(&shop, &order_id).await["verdict"], open_issues(&world)), (&json!("agrees"), vec![]));
+    }
+
+    async fn a_declined_cancellation_differs_with_the_reason_of_the_erp(world: World) {
+        const REASON: &str = "The ERP returned 422: Goods have left already.";
+        let (receiver, shop) = start(&world, FOLLOWS_AND_REPORTS);
+        let order_id = sell(&world, &shop, "1").await;
+
+        // Recording the parcel changes the order, and the issue must keep its reason.
+        report(&receiver, "1", &shipped_in_full());
+        receiver.with(|reports| reports.declines = true);
+        shop.post(&format!("/v1/orders/{order_id}/cancel"), "cancel", &json!({})).await.expect(200);
+        ManualRelay::new(&world, &[]).drain(&world).await;
+        run_round(&world).await;
+
+        let check = check_of(&shop, &order_id).await;
+        assert_eq!((&check["verdict"], &check["issues"][0]["code"]), (&json!("differs"), &json!("cancel_rejected")), "{check}");
+        assert!(check["issues"][0]["detail"].as_str().is_some_and(|detail| detail.contains(REASON)), "{check}");
+        let page = Operator::new(&world).await.page(&format!("/desk/orders/{order_id}")).await;
+        let (_, card) = page.split_once("No figure differs").expect("the card names the cause");
+        assert!(card.contains(REASON), "{page}");
     }
 
     async fn a_request_during_a_read_causes_another_read(world: World) {

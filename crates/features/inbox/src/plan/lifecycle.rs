@@ -324,7 +324,7 @@ impl InboxPlanner<'_> {
 
         let command = InboxCommand::Cancel(ours.reopened_version);
         if let Some(rejection) = self.submit(command, &json!({ "reason": reason })) {
-            self.raise(decision::cancel_rejected(&rejection.detail, &ours.ledger));
+            self.raise_cancel_rejected(decision::cancel_rejected(&rejection.detail, &ours.ledger));
         }
     }
 
@@ -335,7 +335,7 @@ impl InboxPlanner<'_> {
 
         // A cancellation that was made at the desk is for an operator to take back.
         if let Some(issue) = decision::cancel_declined(&ours.ledger) {
-            self.raise(issue);
+            self.raise_cancel_rejected(issue);
         }
 
         if ours.ledger.state() != OrderState::CancelDeclined(CancelledBy::Shop) {
@@ -356,7 +356,12 @@ impl InboxPlanner<'_> {
         }
 
         let issue = decision::cancel_rejected("The ERP does not cancel it.", &ours.ledger);
-        self.raise(issue);
+        self.raise_cancel_rejected(issue);
+    }
+
+    fn raise_cancel_rejected(&mut self, issue: Issue) {
+        let known = self.open_issue(IssueCode::CancelRejected);
+        self.raise(decision::with_known_reason(issue, known));
     }
 
     /// Raises an issue if the shop has deleted an order before all of it had shipped. A deletion
