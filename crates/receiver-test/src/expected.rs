@@ -2,6 +2,7 @@
 //! what the messages have asked for.
 
 use connector::erp::DesiredState;
+use ledger::comparison::{Comparison, ComparisonContext, DifferenceKind, Figure, compare};
 use ledger::sale::{Dispatch, Sale, Unreported};
 use ledger::tolerance;
 use rust_decimal::Decimal;
@@ -14,7 +15,10 @@ pub(super) enum Section {
     Status,
     Hold,
     Goods,
+    Product,
     Money,
+    Refunds,
+    Tax,
 }
 
 impl Section {
@@ -24,6 +28,13 @@ impl Section {
             Section::Hold => sale.dispatch.is_some(),
             Section::Goods => sale.lines.iter().flatten().any(|line| line.open.is_some()),
             Section::Money => sale.money.is_some() && sale.covers_money_of(&order.ledger),
+            Section::Refunds => sale.money.is_some() && !sale.lacks(Unreported::Refunds),
+            Section::Tax => comparison(sale, order).covers(Figure::Tax),
+            Section::Product => {
+                let line = order.first_product_line();
+                let mut sold_lines = sale.lines.iter().flatten();
+                sold_lines.any(|sold| sold.line_id == line.line_id && sold.sku == line.sku)
+            }
         }
     }
 
@@ -34,6 +45,11 @@ impl Section {
             Section::Hold => "`held`",
             Section::Goods => "`lines` with `open`",
             Section::Money => "`payments`, and the `refunds` or `reversals` that the order has",
+            Section::Refunds => "`payments` and `refunds`",
+            Section::Tax => {
+                "`toInvoice` and the `taxes` of an invoice, which --staff lets you make"
+            }
+            Section::Product => "`lines` that have the order's `lineId` and `sku`",
         }
     }
 }
@@ -54,8 +70,21 @@ pub(super) fn difference(sale: &Sale, order: &TestOrder) -> Option<String> {
 
     in_hold(sale, &desired)
         .or_else(|| in_goods(sale, &desired))
+        .or_else(|| in_removed_lines(sale, order))
+        .or_else(|| in_products(sale, order))
         .or_else(|| in_net_sale(sale, &desired, order))
+        .or_else(|| in_tax(sale, order))
         .or_else(|| in_money(sale, order))
+}
+
+/// What the service would make of the sale.
+fn comparison(sale: &Sale, order: &TestOrder) -> Comparison {
+    let context = ComparisonContext {
+        replaced_skus: &order.replaced_skus,
+        ..ComparisonContext::default()
+    };
+
+    compare(&order.ledger, sale, &context)
 }
 
 fn in_hold(sale: &Sale, desired: &DesiredState) -> Option<String> {
@@ -75,7 +104,7 @@ fn in_goods(sale: &Sale, desired: &DesiredState) -> Option<String> {
     let lines = sale.lines.as_ref()?;
 
     for wanted in &desired.lines {
-        // The first product line always has an id, and no rule changes another line.
+        // No rule changes a line that has no id.
         let Some(line_id) = &wanted.line_id else {
             continue;
         };
@@ -96,6 +125,52 @@ fn in_goods(sale: &Sale, desired: &DesiredState) -> Option<String> {
     }
 
     None
+}
+
+fn in_removed_lines(sale: &Sale, order: &TestOrder) -> Option<String> {
+    let content = order.ledger.order();
+    let matched = sale.match_lines(content, &[]);
+
+    for sold in sale.lines.as_ref()? {
+        let was_removed = order.replaced_skus.iter().any(|(line_id, sku)| {
+            let names_it = match &sold.line_id {
+                Some(sold_id) => sold_id == line_id,
+                None => sold.sku.as_ref() == Some(sku),
+            };
+            names_it && content.line(line_id).is_none()
+        });
+
+        // A line without an id may be the order's other line with that product.
+        let is_still_ordered = matched.iter().any(|line| line.sold == Some(sold));
+        let open = sold.open.unwrap_or_default();
+        if was_removed && !is_still_ordered && open > Decimal::ZERO {
+            return Some(format!(
+                "A line was removed from the order, but its `open` is still {}.",
+                open.normalize()
+            ));
+        }
+    }
+
+    None
+}
+
+fn in_products(sale: &Sale, order: &TestOrder) -> Option<String> {
+    let mut lines = comparison(sale, order).lines.into_iter();
+    let old_sku = lines.find_map(|line| line.replaced_sku)?;
+
+    Some(format!(
+        "The amendment has replaced the product '{old_sku}', but its line still has that `sku`."
+    ))
+}
+
+fn in_tax(sale: &Sale, order: &TestOrder) -> Option<String> {
+    let mut differences = comparison(sale, order).differences.into_iter();
+    let tax = differences.find(|difference| difference.kind == DifferenceKind::Tax)?;
+
+    Some(format!(
+        "The tax at {} % is {}, but the `taxes` of the documents come to {}.",
+        tax.name?, tax.shop?, tax.erp?
+    ))
 }
 
 fn in_net_sale(sale: &Sale, desired: &DesiredState, order: &TestOrder) -> Option<String> {

@@ -13,10 +13,14 @@ use webhook::KIND;
 mod expected;
 mod rules;
 mod session;
+mod staff;
+mod summary;
 mod template;
 mod test_order;
 
-pub use rules::{RULES, Rule};
+pub use rules::{RULES, Rule, Step};
+pub use staff::{Staff, StaffTask};
+pub use summary::Summary;
 pub use template::OrderTemplate;
 pub use test_order::CHANNEL;
 
@@ -89,6 +93,11 @@ impl ReceiverTest {
             session: Session::open(settings, access, template, run_id, now)?,
             has_failed_control: false,
         })
+    }
+
+    /// Lets the rules that need a parcel or an invoice ask `staff` for it.
+    pub fn ask(&mut self, staff: Staff) {
+        self.session.staff = Some(staff);
     }
 
     /// The rules with these ids, or all rules if there is no id. The first rule is always among

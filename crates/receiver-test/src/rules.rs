@@ -9,6 +9,7 @@ use webhook::reports::says_sale_not_found;
 
 use super::expected::Section;
 use super::session::{Interrupt, Session, Signing, failed, not_tested};
+use super::staff::StaffTask;
 use super::test_order::TestOrder;
 
 /// The id of the first rule, which all others rely on.
@@ -25,12 +26,38 @@ const AFTER_RESTORE: &str = "the same event under new ids, as after a restore";
 
 type RuleResult = Result<(), Interrupt>;
 
+/// A step of the guide's tutorial. An integrator can stop after any of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// The receiver applies each order, payment, refund and cancellation once.
+    Receive,
+    /// The receiver follows the desired state.
+    Follow,
+    /// The receiver describes its sales.
+    Report,
+}
+
+impl Step {
+    pub(super) const ALL: [Step; 3] = [Step::Receive, Step::Follow, Step::Report];
+
+    /// Its heading in the guide.
+    pub(super) fn title(self) -> &'static str {
+        match self {
+            Step::Receive => "Step 1: Receive orders",
+            Step::Follow => "Step 2: Follow changes",
+            Step::Report => "Step 3: Report the sale",
+        }
+    }
+}
+
 /// Something that a receiver must do.
 pub struct Rule {
     /// Its name, as `--only` takes it.
     pub id: &'static str,
     /// What it demands.
     pub title: &'static str,
+    /// The step that it belongs to.
+    pub step: Step,
     /// The anchor of the guide's section that explains it.
     pub section: &'static str,
     pub(super) test: for<'a> fn(&'a mut Session) -> LocalBoxFuture<'a, RuleResult>,
@@ -41,132 +68,189 @@ pub static RULES: &[Rule] = &[
     Rule {
         id: CONTROL,
         title: "Each new order becomes a sale",
+        step: Step::Receive,
         section: "step-1-receive-orders",
         test: |session| Box::pin(new_order(session)),
     },
     Rule {
         id: "wrong-signature",
         title: "A wrong signature gets 401",
+        step: Step::Receive,
         section: "receiver-rules",
         test: |session| Box::pin(unauthorized(session, Signing::Wrong)),
     },
     Rule {
         id: "old-signature",
         title: "A signature that is ten minutes old gets 401",
+        step: Step::Receive,
         section: "receiver-rules",
         test: |session| Box::pin(unauthorized(session, Signing::Old)),
     },
     Rule {
         id: "two-signatures",
         title: "One right signature of two is enough",
+        step: Step::Receive,
         section: "rotate-a-secret",
         test: |session| Box::pin(two_signatures(session)),
     },
     Rule {
         id: "unknown-fields",
         title: "A field of a later version is ignored",
+        step: Step::Receive,
         section: "receiver-rules",
         test: |session| Box::pin(unknown_fields(session)),
     },
     Rule {
         id: "lookup",
         title: "A lookup finds a sale only if it exists, and may not be cached",
+        step: Step::Receive,
         section: "unknown-outcomes",
         test: |session| Box::pin(lookup(session)),
     },
     Rule {
         id: "missing-sale",
         title: "A missing sale has the code sale_not_found",
+        step: Step::Report,
         section: "step-3-report-the-sale",
         test: |session| Box::pin(missing_sale(session)),
     },
     Rule {
         id: REPORT,
-        title: "The report of a new sale is valid, and agrees with its order",
+        title: "The report of a new sale is valid, and agrees with its order and its number",
+        step: Step::Report,
         section: "step-3-report-the-sale",
         test: |session| Box::pin(report(session)),
     },
     Rule {
         id: "repeated-order",
         title: "A repeated order is one sale, also under new ids",
+        step: Step::Receive,
         section: "receiver-rules",
         test: |session| Box::pin(repeated_order(session)),
     },
     Rule {
         id: "concurrent-orders",
         title: "Copies of an order that arrive at once are one sale",
+        step: Step::Receive,
         section: "receiver-rules",
         test: |session| Box::pin(concurrent_orders(session)),
     },
     Rule {
         id: "repeated-payment",
         title: "Each payment is booked once, also under new ids",
+        step: Step::Receive,
         section: "step-1-receive-orders",
         test: |session| Box::pin(repeated_payment(session)),
     },
     Rule {
         id: "concurrent-payments",
         title: "Copies of a payment that arrive at once are booked once",
+        step: Step::Receive,
         section: "receiver-rules",
         test: |session| Box::pin(concurrent_payments(session)),
     },
     Rule {
         id: "hold-until-paid",
         title: "An order that waits for its payment is held until then",
+        step: Step::Receive,
         section: "step-1-receive-orders",
         test: |session| Box::pin(hold_until_paid(session)),
     },
     Rule {
         id: "repeated-refund",
         title: "A refund is booked once, and its piece does not ship",
+        step: Step::Receive,
         section: "refundcreated",
         test: |session| Box::pin(repeated_refund(session)),
     },
     Rule {
+        id: "unpaid-refund",
+        title: "A refund books only the money that has gone back",
+        step: Step::Receive,
+        section: "refundcreated",
+        test: |session| Box::pin(unpaid_refund(session)),
+    },
+    Rule {
         id: "cancellation",
         title: "A cancellation cancels the sale, and can be repeated",
+        step: Step::Receive,
         section: "ordercancelled",
         test: |session| Box::pin(cancellation(session)),
     },
     Rule {
+        id: "late-cancellation",
+        title: "A cancellation is declined once goods have left",
+        step: Step::Receive,
+        section: "step-1-receive-orders",
+        test: |session| Box::pin(late_cancellation(session)),
+    },
+    Rule {
         id: "nothing-to-cancel",
         title: "The cancellation of an unknown order is accepted",
+        step: Step::Receive,
         section: "ordercancelled",
         test: |session| Box::pin(nothing_to_cancel(session)),
     },
     Rule {
+        id: "tax",
+        title: "An invoice has the order's tax",
+        step: Step::Receive,
+        section: "step-1-receive-orders",
+        test: |session| Box::pin(tax(session)),
+    },
+    Rule {
         id: "amendment",
         title: "An amendment changes the sale, and can be repeated",
+        step: Step::Follow,
         section: "step-2-follow-changes",
         test: |session| Box::pin(amendment(session)),
     },
     Rule {
+        id: "removed-line",
+        title: "A line that an amendment removes does not ship",
+        step: Step::Follow,
+        section: "step-2-follow-changes",
+        test: |session| Box::pin(removed_line(session)),
+    },
+    Rule {
+        id: "changed-sku",
+        title: "An amendment changes the product of a line",
+        step: Step::Follow,
+        section: "step-2-follow-changes",
+        test: |session| Box::pin(changed_sku(session)),
+    },
+    Rule {
         id: "hold",
         title: "A hold stops the goods, and its release lets them go",
+        step: Step::Follow,
         section: "step-2-follow-changes",
         test: |session| Box::pin(hold(session)),
     },
     Rule {
         id: "reopening",
         title: "A reopened order is an active sale again",
+        step: Step::Follow,
         section: "orderreopened",
         test: |session| Box::pin(reopening(session)),
     },
     Rule {
         id: "withdrawn-refund",
         title: "A withdrawn refund is undone, and stays undone",
+        step: Step::Follow,
         section: "step-2-follow-changes",
         test: |session| Box::pin(withdrawn_refund(session)),
     },
     Rule {
         id: "reversed-payment",
         title: "A chargeback is booked once, and stops the goods",
+        step: Step::Follow,
         section: "paymentreversed",
         test: |session| Box::pin(reversed_payment(session)),
     },
     Rule {
         id: "late-copy",
         title: "A late copy of an older message changes nothing",
+        step: Step::Follow,
         section: "step-2-follow-changes",
         test: |session| Box::pin(late_copy(session)),
     },
@@ -373,6 +457,15 @@ async fn repeated_refund(session: &mut Session) -> RuleResult {
     session.verify(&order, Section::Goods).await
 }
 
+/// The customer has not paid, so the refund's `paidOutAmount` is zero, and its `amount` is not.
+async fn unpaid_refund(session: &mut Session) -> RuleResult {
+    let (mut order, _) = exported_order(session).await?;
+
+    let step = "a refund before the payment";
+    session.deliver(step, &order.refund()?).await?;
+    session.verify(&order, Section::Refunds).await
+}
+
 async fn cancellation(session: &mut Session) -> RuleResult {
     let (mut order, _) = exported_order(session).await?;
 
@@ -389,10 +482,48 @@ async fn cancellation(session: &mut Session) -> RuleResult {
     Ok(())
 }
 
+async fn late_cancellation(session: &mut Session) -> RuleResult {
+    if session.staff.is_none() {
+        return not_tested("Only your staff can ship. Add --staff.");
+    }
+
+    let (mut order, _) = paid_order(session).await?;
+    session.ask_staff(StaffTask::Ship, &order).await?;
+
+    let cancellation = order.cancel_too_late()?;
+    let rejection = session.offer("its cancellation", &cancellation).await?;
+    if rejection.is_none() {
+        return failed("Goods have left, but the cancellation was accepted. Respond 422.");
+    }
+
+    // Only a receiver that can hold goods has to hold the rest of the goods.
+    if session.options().accepts(MessageType::OrderHeld) {
+        session.compare(&order).await?;
+    } else if let Some(sale) = session.report(&order).await?
+        && sale.is_cancelled()
+    {
+        return failed("The cancellation was declined, but the sale is cancelled.");
+    }
+
+    Ok(())
+}
+
 async fn nothing_to_cancel(session: &mut Session) -> RuleResult {
     let cancellation = session.new_order().cancel()?;
     session.deliver("the cancellation", &cancellation).await?;
     Ok(())
+}
+
+/// Without staff, this tests an ERP that invoices a paid order by itself.
+async fn tax(session: &mut Session) -> RuleResult {
+    require_reports(session)?;
+
+    let (order, _) = paid_order(session).await?;
+    if session.staff.is_some() {
+        session.ask_staff(StaffTask::Invoice, &order).await?;
+    }
+
+    session.verify(&order, Section::Tax).await
 }
 
 async fn amendment(session: &mut Session) -> RuleResult {
@@ -401,6 +532,26 @@ async fn amendment(session: &mut Session) -> RuleResult {
 
     deliver_twice(session, "one piece less", &order.amend()?).await?;
     session.verify(&order, Section::Goods).await
+}
+
+async fn removed_line(session: &mut Session) -> RuleResult {
+    require_type(session, MessageType::OrderAmended)?;
+
+    let mut order = session.new_order().with_extra_line();
+    let step = "an order with one product on two lines";
+    require_acceptance(session, step, &order.export()?).await?;
+
+    deliver_twice(session, "one line less", &order.remove_extra_line()?).await?;
+    session.verify(&order, Section::Goods).await
+}
+
+async fn changed_sku(session: &mut Session) -> RuleResult {
+    require_type(session, MessageType::OrderAmended)?;
+    let (mut order, _) = exported_order(session).await?;
+
+    let step = "another product on the same line";
+    require_acceptance(session, step, &order.replace_product()?).await?;
+    session.verify(&order, Section::Product).await
 }
 
 async fn hold(session: &mut Session) -> RuleResult {
@@ -420,6 +571,7 @@ async fn reopening(session: &mut Session) -> RuleResult {
     session
         .deliver("its cancellation", &order.cancel()?)
         .await?;
+    session.verify(&order, Section::Status).await?;
 
     deliver_twice(session, "the reopening", &order.reopen()?).await?;
     session.verify(&order, Section::Status).await
@@ -430,6 +582,7 @@ async fn withdrawn_refund(session: &mut Session) -> RuleResult {
     let (mut order, _) = paid_order(session).await?;
     let refund = order.refund()?;
     session.deliver("a refund of one piece", &refund).await?;
+    session.verify(&order, Section::Money).await?;
 
     deliver_twice(session, "its withdrawal", &order.withdraw_refund()?).await?;
     session.verify(&order, Section::Money).await?;
@@ -517,6 +670,19 @@ async fn deliver_repeatedly(
     let restored = order.after_restore(message);
     session.deliver(AFTER_RESTORE, &restored).await?;
     Ok(())
+}
+
+/// Sends a message that an ERP may well reject, for example because it lacks a product. An operator
+/// would learn of that, so it breaks no rule.
+async fn require_acceptance(
+    session: &mut Session,
+    step: &'static str,
+    message: &Outgoing,
+) -> RuleResult {
+    match session.offer(step, message).await? {
+        None => Ok(()),
+        Some(reason) => not_tested(format!("The step '{step}' was rejected: {reason}")),
+    }
 }
 
 fn require_reports(session: &Session) -> RuleResult {

@@ -1,5 +1,6 @@
 //! What the rules are written with: sending messages, reading reports, and keeping the evidence.
 
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use connector::erp::{Outgoing, Report};
@@ -7,7 +8,7 @@ use connector::http::{Peer, Response};
 use connector::outcome::storable;
 use connector::{Access, Failure, Receipt, Settings};
 use futures_util::future::join_all;
-use ledger::sale::Sale;
+use ledger::sale::{Sale, is_other_sale};
 use model::time::Timestamp;
 use webhook::Webhook;
 use webhook::options::{Options, UnknownOutcome};
@@ -17,6 +18,7 @@ use webhook::signature::SigningKey;
 use super::Exchange;
 use super::expected::{Section, difference};
 use super::rules::REPORT;
+use super::staff::{Staff, StaffTask};
 use super::template::OrderTemplate;
 use super::test_order::TestOrder;
 
@@ -78,6 +80,10 @@ pub(super) struct Session {
     run_id: u64,
     orders: u16,
     began: (Timestamp, Instant),
+    /// Who ships and invoices, if anybody does.
+    pub(super) staff: Option<Staff>,
+    /// The number with which the receiver has accepted each order, by the order's reference.
+    numbers: HashMap<String, String>,
     trusts_reports: bool,
     exchanges: Vec<Exchange>,
     /// Why the current rule could not see the effect of a message.
@@ -111,6 +117,8 @@ impl Session {
             run_id,
             orders: 0,
             began: (now, Instant::now()),
+            staff: None,
+            numbers: HashMap::new(),
             trusts_reports: true,
             exchanges: Vec::new(),
             unseen: None,
@@ -152,13 +160,37 @@ impl Session {
         self.deliver_signed(step, message, Signing::Right).await
     }
 
-    /// Like the relay, this repeats a message for as long as the receiver asks for that.
+    /// Like [`Session::deliver`], with this signature.
     pub(super) async fn deliver_signed(
         &mut self,
         step: &'static str,
         message: &Outgoing,
         signing: Signing,
     ) -> Result<Receipt, Interrupt> {
+        let result = self.send(step, message, signing).await;
+        result.map_err(|failure| not_accepted(step, failure))
+    }
+
+    /// Sends a message that the receiver must accept or reject. Returns the reason of a rejection.
+    pub(super) async fn offer(
+        &mut self,
+        step: &'static str,
+        message: &Outgoing,
+    ) -> Result<Option<String>, Interrupt> {
+        match self.send(step, message, Signing::Right).await {
+            Ok(_) => Ok(None),
+            Err(Failure::Rejected(reason)) => Ok(Some(reason)),
+            Err(failure) => Err(not_accepted(step, failure)),
+        }
+    }
+
+    /// Like the relay, this repeats a message for as long as the receiver asks for that.
+    async fn send(
+        &mut self,
+        step: &'static str,
+        message: &Outgoing,
+        signing: Signing,
+    ) -> Result<Receipt, Failure> {
         let mut attempts = 0;
 
         loop {
@@ -169,15 +201,45 @@ impl Session {
             // A proxy's 404 also counts as unavailable, but waiting does not mend a wrong path.
             let is_busy = response.is_ok_and(|response| matches!(response.status, 429 | 503));
             match result {
-                Ok(receipt) => return Ok(receipt),
+                Ok(receipt) => {
+                    self.remember_number(message, &receipt);
+                    return Ok(receipt);
+                }
                 Err(Failure::Unavailable { retry_after, .. })
                     if is_busy && attempts < MAX_ATTEMPTS =>
                 {
                     tokio::time::sleep(retry_after.unwrap_or(PAUSE).min(MAX_PAUSE)).await;
                 }
-                Err(failure) => return Err(not_accepted(step, failure)),
+                Err(failure) => return Err(failure),
             }
         }
+    }
+
+    /// Like the service, this keeps the number from the response to an order, and from no other.
+    fn remember_number(&mut self, message: &Outgoing, receipt: &Receipt) {
+        if message.message_type.is_export()
+            && let Some(number) = &receipt.erp_reference
+        {
+            let reference = message.reference.clone();
+            self.numbers.entry(reference).or_insert(number.clone());
+        }
+    }
+
+    /// Waits until staff have done a task for the order's sale.
+    pub(super) async fn ask_staff(
+        &mut self,
+        task: StaffTask,
+        order: &TestOrder,
+    ) -> Result<(), Interrupt> {
+        // A person can take minutes, in which the idle connections must still be looked after.
+        let (staff, reference) = (self.staff.clone(), order.reference.clone());
+        let work = move || staff.is_some_and(|staff| staff(task, &reference));
+        let is_done = tokio::task::spawn_blocking(work).await.unwrap_or(false);
+
+        if !is_done {
+            return not_tested("Your staff have skipped their task.");
+        }
+        Ok(())
     }
 
     /// Sends copies of a message at once, and then one more. Returns the receipts of those that were
@@ -269,6 +331,16 @@ impl Session {
 
     /// Fails if the receiver's report differs from the order. Returns `None` without reports.
     pub(super) async fn compare(&mut self, order: &TestOrder) -> Result<Option<Sale>, Interrupt> {
+        let sale = self.report(order).await?;
+
+        match sale.as_ref().and_then(|sale| difference(sale, order)) {
+            Some(sentence) => failed(sentence),
+            None => Ok(sale),
+        }
+    }
+
+    /// Fails unless the receiver describes the order's sale validly. Returns `None` without reports.
+    pub(super) async fn report(&mut self, order: &TestOrder) -> Result<Option<Sale>, Interrupt> {
         if !self.options().reports_sales || !self.trusts_reports {
             return Ok(None);
         }
@@ -289,10 +361,16 @@ impl Session {
             }
         };
 
-        match difference(&sale, order) {
-            Some(sentence) => failed(sentence),
-            None => Ok(Some(sale)),
+        let accepted_as = self.numbers.get(&order.reference).map(String::as_str);
+        if is_other_sale(accepted_as, sale.number.as_deref()) {
+            return failed(format!(
+                "The order was accepted as {}, but the report is about {}.",
+                accepted_as.unwrap_or_default(),
+                sale.number.unwrap_or_default()
+            ));
         }
+
+        Ok(Some(sale))
     }
 
     /// Like [`Session::compare`], for a rule that proves nothing without this section of the report.

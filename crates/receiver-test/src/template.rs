@@ -12,6 +12,12 @@ const THREE_MUGS: &str = r#"{
     "items": [{"lineId": "1", "sku": "MUG", "qty": 3, "total": "35.70", "taxes": [{"rate": "19", "amount": "5.70"}]}]
 }"#;
 
+/// The product that replaces the tutorial's mugs.
+const OTHER_SKU: &str = "BOOK";
+
+/// The `lineId` of the line that a rule adds, and then removes. It is a number, like most.
+const EXTRA_LINE_ID: &str = "9999";
+
 /// A valid order that can be paid, and of which one piece can be refunded or removed.
 #[derive(Clone, Debug)]
 pub struct OrderTemplate {
@@ -22,6 +28,8 @@ pub struct OrderTemplate {
     pub(super) line_id: String,
     /// One piece of that line.
     pub(super) piece: Piece,
+    /// A line with another product, which can replace that of the first line.
+    pub(super) other_product: Option<OrderLine>,
 }
 
 /// The share of one piece in the figures of its line.
@@ -37,7 +45,17 @@ pub(super) struct Piece {
 
 impl Default for OrderTemplate {
     fn default() -> OrderTemplate {
-        OrderTemplate::parse(THREE_MUGS.as_bytes()).expect("the tutorial's order is valid")
+        let mugs =
+            OrderTemplate::parse(THREE_MUGS.as_bytes()).expect("the tutorial's order is valid");
+        let book = OrderLine {
+            sku: Some(OTHER_SKU.to_owned()),
+            ..mugs.order.items[0].clone()
+        };
+
+        OrderTemplate {
+            other_product: Some(book),
+            ..mugs
+        }
     }
 }
 
@@ -60,8 +78,9 @@ impl OrderTemplate {
             return Err("The test pays the order, so it needs `totals.gross` above 0.".to_owned());
         };
 
-        let mut lines = order.items.iter();
-        let line = lines.find(|line| line.kind == LineKind::Product);
+        let lines = order.items.iter();
+        let mut products = lines.filter(|line| line.kind == LineKind::Product);
+        let line = products.next();
         let line_id = line.and_then(|line| line.line_id.clone());
         let piece = line.and_then(|line| Piece::of(&order, line));
         let (Some(line_id), Some(piece)) = (line_id, piece) else {
@@ -72,16 +91,52 @@ impl OrderTemplate {
             );
         };
 
+        let first_sku = line.and_then(|line| line.sku.as_ref());
+        let other_product = products
+            .find(|other| other.sku.is_some() && other.sku.as_ref() != first_sku)
+            .cloned();
+
         Ok(OrderTemplate {
             order,
             gross,
             line_id,
             piece,
+            other_product,
         })
     }
 
     /// Takes one piece off a copy of the template, as a shop's edit would.
     pub(super) fn remove_piece(&self, order: &mut Order) {
+        self.take_piece_off_line(order);
+        self.take_piece_off_totals(order);
+    }
+
+    /// Moves one piece of a copy of the template to a line of its own. The totals stay the same.
+    pub(super) fn add_extra_line(&self, order: &mut Order) {
+        let first = order.line(&self.line_id).expect("the template has it");
+        let mut extra = OrderLine {
+            line_id: Some(EXTRA_LINE_ID.to_owned()),
+            qty: Decimal::ONE,
+            total: Some(self.piece.total),
+            ..first.clone()
+        };
+        for (tax, share) in extra.taxes.iter_mut().zip(&self.piece.taxes) {
+            tax.amount = Some(*share);
+        }
+
+        self.take_piece_off_line(order);
+        order.items.push(extra);
+    }
+
+    /// Removes the line that [`OrderTemplate::add_extra_line`] has added.
+    pub(super) fn remove_extra_line(&self, order: &mut Order) {
+        let lines = &mut order.items;
+        lines.retain(|line| line.line_id.as_deref() != Some(EXTRA_LINE_ID));
+
+        self.take_piece_off_totals(order);
+    }
+
+    fn take_piece_off_line(&self, order: &mut Order) {
         let piece = &self.piece;
 
         for line in &mut order.items {
@@ -95,6 +150,10 @@ impl OrderTemplate {
                 reduce(&mut tax.amount, *share);
             }
         }
+    }
+
+    fn take_piece_off_totals(&self, order: &mut Order) {
+        let piece = &self.piece;
 
         if let Some(totals) = &mut order.totals {
             let tax: Decimal = piece.taxes.iter().sum();
@@ -142,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_order_with_one_piece_less_is_valid() {
+    fn an_order_with_one_piece_or_one_line_less_is_valid() {
         let net_prices = r#"{"customerId": "c", "currency": "JPY", "totals": {"net": 1500, "tax": 150, "gross": 1650}, "items": [
             {"kind": "shipping", "qty": 1, "total": 500, "taxes": [{"rate": 10, "amount": 50}]},
             {"lineId": "a", "sku": "TEA", "qty": 3, "total": 1000, "taxes": [{"rate": 10, "amount": 100}]}]}"#;
@@ -156,6 +215,12 @@ mod tests {
             let order = Order::parse(&order.to_json()).unwrap();
             assert_eq!(order.gross(), model::money::exact(gross));
             assert_eq!(order.line(&template.line_id).unwrap().qty, Decimal::TWO);
+
+            let mut with_extra_line = template.order.clone();
+            template.add_extra_line(&mut with_extra_line);
+            let mut with_extra_line = Order::parse(&with_extra_line.to_json()).unwrap();
+            template.remove_extra_line(&mut with_extra_line);
+            assert_eq!(with_extra_line, order);
         }
     }
 

@@ -3,14 +3,16 @@
 
 use connector::erp::message::{self, Fields};
 use connector::erp::{DesiredState, MessageType, Notice, Outgoing, RefundNotice, desired};
+use ledger::comparison::{ReplacedSku, replaced_skus};
 use ledger::{CancelledBy, Ledger, LedgerEvent, RefundEntry, ReversedPayment, StateEvent};
 use model::json::Json;
+use model::order::{Order, OrderLine};
 use model::payment::{Payment, Reversal};
 use model::refund::{Refund, RefundedLine};
 use model::time::{Timestamp, rfc3339};
 use rust_decimal::Decimal;
 
-use super::session::Interrupt;
+use super::session::{Interrupt, not_tested};
 use super::template::OrderTemplate;
 
 /// The channel of every test order, and so the beginning of its reference.
@@ -22,6 +24,8 @@ pub(super) struct TestOrder {
     pub(super) ledger: Ledger,
     /// The identities of its payments, refunds and reversals.
     pub(super) identities: Vec<String>,
+    /// The SKUs that its amendments have taken off their lines.
+    pub(super) replaced_skus: Vec<ReplacedSku>,
     template: OrderTemplate,
     /// Its `externalOrderId`.
     name: String,
@@ -68,6 +72,7 @@ impl TestOrder {
             reference: format!("{CHANNEL}/{name}"),
             ledger: Ledger::new(order),
             identities: Vec::new(),
+            replaced_skus: Vec::new(),
             template: template.clone(),
             name,
             stem: format!("{run_id:016x}{number:04x}"),
@@ -75,6 +80,21 @@ impl TestOrder {
             sequence: now.and_utc().timestamp_micros(),
             created_at: now,
         }
+    }
+
+    /// The new order with one of its pieces on a line of its own.
+    pub(super) fn with_extra_line(mut self) -> TestOrder {
+        let mut order = self.ledger.order().clone();
+        self.template.add_extra_line(&mut order);
+
+        self.ledger = Ledger::new(order);
+        self
+    }
+
+    /// The line that the rules change.
+    pub(super) fn first_product_line(&self) -> &OrderLine {
+        let line = self.ledger.order().line(&self.template.line_id);
+        line.expect("no rule removes it")
     }
 
     pub(super) fn export(&mut self) -> Result<Outgoing, Interrupt> {
@@ -197,13 +217,42 @@ impl TestOrder {
 
     /// Removes one piece from the order.
     pub(super) fn amend(&mut self) -> Result<Outgoing, Interrupt> {
-        let previous = self.ledger.order().clone();
-        let mut order = previous.clone();
+        let mut order = self.ledger.order().clone();
         self.template.remove_piece(&mut order);
+        self.amend_to(&order)
+    }
+
+    pub(super) fn remove_extra_line(&mut self) -> Result<Outgoing, Interrupt> {
+        let mut order = self.ledger.order().clone();
+        self.template.remove_extra_line(&mut order);
+        self.amend_to(&order)
+    }
+
+    /// Puts another product on the first product line, for the same price.
+    pub(super) fn replace_product(&mut self) -> Result<Outgoing, Interrupt> {
+        let Some(other) = &self.template.other_product else {
+            return not_tested("Your --order needs a second product with a `sku`.");
+        };
+
+        let mut order = self.ledger.order().clone();
+        for line in &mut order.items {
+            if line.line_id.as_ref() == Some(&self.template.line_id) {
+                line.sku.clone_from(&other.sku);
+                line.name.clone_from(&other.name);
+                line.variant_id.clone_from(&other.variant_id);
+            }
+        }
+
+        self.amend_to(&order)
+    }
+
+    fn amend_to(&mut self, order: &Order) -> Result<Outgoing, Interrupt> {
+        let previous = self.ledger.order().clone();
         self.apply(&LedgerEvent::Amended(Box::new(order.clone())))?;
+        self.replaced_skus.extend(replaced_skus(&previous, order));
 
         Ok(self.announce(Notice::OrderAmended {
-            order: &order,
+            order,
             previous: &previous,
             releases_hold: false,
         }))
@@ -224,12 +273,23 @@ impl TestOrder {
     }
 
     pub(super) fn cancel(&mut self) -> Result<Outgoing, Interrupt> {
+        self.request_cancellation(StateEvent::CancelConfirmed)
+    }
+
+    /// A cancellation that the ERP has to decline.
+    pub(super) fn cancel_too_late(&mut self) -> Result<Outgoing, Interrupt> {
+        self.request_cancellation(StateEvent::CancelDeclined)
+    }
+
+    fn request_cancellation(&mut self, outcome: StateEvent) -> Result<Outgoing, Interrupt> {
         let requested = StateEvent::CancelRequested(CancelledBy::Shop);
         self.apply(&LedgerEvent::State(requested))?;
-        self.apply(&LedgerEvent::State(StateEvent::CancelConfirmed))?;
 
         let reason = Some("This order is only a test.");
-        Ok(self.announce(Notice::OrderCancelled { reason }))
+        let message = self.announce(Notice::OrderCancelled { reason });
+
+        self.apply(&LedgerEvent::State(outcome))?;
+        Ok(message)
     }
 
     pub(super) fn reopen(&mut self) -> Result<Outgoing, Interrupt> {

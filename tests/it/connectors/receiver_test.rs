@@ -3,11 +3,14 @@
 use std::fmt::Display;
 use std::fs;
 use std::process::Output;
+use std::sync::Arc;
 use std::time::Duration;
 
 use connector::http::Client;
 use connector::{Access, Secrets, Settings};
-use receiver_test::{Finding, OrderTemplate, RULES, ReceiverTest, Verdict};
+use receiver_test::{
+    Finding, OrderTemplate, RULES, ReceiverTest, Staff, StaffTask, Summary, Verdict,
+};
 use serde_json::json;
 use support::database::{Database, Dialect};
 use support::ports::UNREACHABLE;
@@ -22,7 +25,7 @@ const SECRET_NAME: &str = "ORDERS_SECRET_ERP";
 const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Each rule, and what it must say about its receiver in `receivers/broken_receivers.py`.
-const FAILURES: [(&str, &str); 22] = [
+const FAILURES: [(&str, &str); 27] = [
     ("new-order", "taken for one that the receiver already has"),
     ("wrong-signature", "has got 200, and not 401"),
     ("old-signature", "has got 200, and not 401"),
@@ -37,9 +40,14 @@ const FAILURES: [(&str, &str); 22] = [
     ("concurrent-payments", "Net paid is 17.85, but"),
     ("hold-until-paid", "`held` is false"),
     ("repeated-refund", "Net paid is 23.8, but"),
+    ("unpaid-refund", "Net paid is 0, but"),
     ("cancellation", "but the sale is not"),
+    ("late-cancellation", "the cancellation was accepted"),
     ("nothing-to-cancel", "422: There is no such sale."),
+    ("tax", "The tax at 19 % is 5.7, but"),
     ("amendment", "is to ship 2 in total"),
+    ("removed-line", "its `open` is still 1"),
+    ("changed-sku", "has replaced the product 'MUG'"),
     ("hold", "`held` is true"),
     ("reopening", "but the order is not"),
     ("withdrawn-refund", "Net paid is 35.7, but"),
@@ -47,8 +55,36 @@ const FAILURES: [(&str, &str); 22] = [
     ("late-copy", "is to ship 2 in total"),
 ];
 
+/// The other receivers of that file, each with the rule that it breaks, and what that rule must say.
+#[rustfmt::skip]
+const FURTHER_FAILURES: [(&str, &str, &str); 3] = [
+    ("other-number", "report", "but the report is about erp-test/"),
+    ("cancels-and-declines", "late-cancellation", "The sale is cancelled, but the order is not"),
+    ("ships-the-rest", "late-cancellation", "`held` is false"),
+];
+
+const ALL_STEPS: &str = r#"{"unknownOutcome":"resend","accepts":"all","reportsSales":true}"#;
+
+/// Staff who use the sample's command line. `copy` names one of the broken receivers.
+fn staff_of(receiver: &Arc<SampleReceiver>, copy: Option<&'static str>) -> Staff {
+    let receiver = Arc::clone(receiver);
+
+    Arc::new(move |task, reference| {
+        let mut arguments = Vec::from_iter(copy);
+        match task {
+            StaffTask::Ship => arguments.extend(["ship", reference, "--qty", "1"]),
+            StaffTask::Invoice => arguments.extend(["invoice", reference]),
+        }
+
+        let no_service = UNREACHABLE.parse().expect("an address");
+        let output = receiver.staff(&arguments, no_service, "");
+        assert!(output.status.success(), "{output:?}");
+        true
+    })
+}
+
 /// Tries these rules in this process, with the stored options of a connection.
-async fn findings(url: &str, options: &str, only: &[String]) -> Vec<Finding> {
+async fn findings(url: &str, options: &str, only: &[String], staff: Option<Staff>) -> Vec<Finding> {
     let settings = Settings {
         tenant_id: TENANT,
         kind: "webhook",
@@ -68,6 +104,9 @@ async fn findings(url: &str, options: &str, only: &[String]) -> Vec<Finding> {
     let template = OrderTemplate::default();
     let mut test = ReceiverTest::open(settings, &access, template, fastrand::u64(..), now)
         .expect("the settings are valid");
+    if let Some(staff) = staff {
+        test.ask(staff);
+    }
 
     let mut findings = Vec::new();
     for rule in ReceiverTest::rules(only) {
@@ -81,12 +120,13 @@ async fn each_rule_fails_a_receiver_that_breaks_it() {
     let ids: Vec<&str> = RULES.iter().map(|rule| rule.id).collect();
     assert_eq!(ids, FAILURES.map(|(id, _)| id), "each rule needs a mistake");
 
-    let receivers = SampleReceiver::start(Sample::BrokenErps);
-    let options = r#"{"unknownOutcome":"resend","accepts":"all","reportsSales":true}"#;
+    let receivers = Arc::new(SampleReceiver::start(Sample::BrokenErps));
+    let of_each_rule = FAILURES.map(|(id, expected)| (id, id, expected));
 
-    for (id, expected) in FAILURES {
-        let url = format!("http://{}/{id}/orders", receivers.address());
-        let findings = findings(&url, options, &[id.to_owned()]).await;
+    for (mistake, id, expected) in of_each_rule.into_iter().chain(FURTHER_FAILURES) {
+        let url = format!("http://{}/{mistake}/orders", receivers.address());
+        let staff = staff_of(&receivers, Some(mistake));
+        let findings = findings(&url, ALL_STEPS, &[id.to_owned()], Some(staff)).await;
 
         let finding = findings.last().expect("the rule was tried");
         assert!(
@@ -102,7 +142,7 @@ async fn what_a_connection_has_not_opted_into_is_not_tested() {
     let receiver = SampleReceiver::start(Sample::MinimalErp);
     let url = format!("http://{}/orders", receiver.address());
 
-    let findings = findings(&url, r#"{"unknownOutcome":"hold"}"#, &[]).await;
+    let findings = findings(&url, r#"{"unknownOutcome":"hold"}"#, &[], None).await;
 
     let tested: Vec<(&str, bool)> = findings
         .iter()
@@ -122,6 +162,16 @@ async fn what_a_connection_has_not_opted_into_is_not_tested() {
         ]
     );
     assert!(!receiver.log().contains("\"GET "), "{}", receiver.log());
+
+    assert_eq!(
+        Summary(&findings).to_string(),
+        "INCOMPLETE  Step 1: Receive orders   7 passed, 0 failed, 10 not tested\n\
+         NOT TESTED  Step 2: Follow changes   0 passed, 0 failed, 8 not tested\n\
+         NOT TESTED  Step 3: Report the sale  0 passed, 0 failed, 2 not tested\n\
+         \n\
+         7 passed, 0 failed, 20 not tested.\n\
+         WARNING: 20 of the 27 rules are NOT TESTED. The receiver may break any of them."
+    );
 }
 
 #[test]
@@ -167,15 +217,19 @@ fn assert_prints(database: &Database, options: &str, code: i32, texts: &[&str]) 
     }
 }
 
-#[test]
-fn the_frozen_sample_passes_every_rule() {
-    let database = Database::migrated(Dialect::Sqlite);
-    issue_api_key(&database, TENANT, "web", &["orders:write"]);
-    let receiver = SampleReceiver::start(Sample::FrozenErp);
-    connect(&database, receiver.address());
+#[tokio::test]
+async fn the_frozen_sample_passes_every_rule() {
+    let receiver = Arc::new(SampleReceiver::start(Sample::FrozenErp));
+    let url = format!("http://{}/orders", receiver.address());
 
-    let summary = format!("{} passed, 0 failed, 0 not tested.", RULES.len());
-    assert_prints(&database, "--yes", 0, &[&summary]);
+    let findings = findings(&url, ALL_STEPS, &[], Some(staff_of(&receiver, None))).await;
+
+    for finding in &findings {
+        assert_eq!(finding.verdict, Verdict::Passed, "{finding}");
+    }
+    let summary = Summary(&findings).to_string();
+    assert!(summary.starts_with("passed "), "{summary}");
+    assert!(summary.ends_with(" 0 failed, 0 not tested."), "{summary}");
 }
 
 #[test]
@@ -189,20 +243,30 @@ fn the_command_passes_the_sample_with_an_integrators_own_order() {
     assert_eq!(receiver.log(), "", "nothing is sent without --yes");
 
     let order = json!({
-        "customerId": "cus_1", "currency": "CZK", "totals": {"net": "1100", "tax": "141", "gross": "1241"},
+        "customerId": "cus_1", "currency": "CZK", "totals": {"net": "1200", "tax": "153", "gross": "1353"},
         "items": [
             {"kind": "shipping", "qty": 1, "total": "100", "taxes": [{"rate": "21", "amount": "21"}]},
             {"lineId": "a", "sku": "TEA", "qty": 3, "total": "1000", "taxes": [{"rate": "12", "amount": "120"}]},
+            {"lineId": "b", "sku": "COCOA", "qty": 1, "total": "100", "taxes": [{"rate": "12", "amount": "12"}]},
         ],
     });
     let file = NamedTempFile::new().expect("a temporary file");
     fs::write(&file, order.to_string()).expect("it is writable");
-    let options = format!("--yes --order {}", file.path().display());
-    let summary = format!("{} passed, 0 failed, 0 not tested.", RULES.len());
-    assert_prints(&database, &options, 0, &[&summary]);
 
-    let products = receiver.database().rows("SELECT DISTINCT sku FROM lines");
-    assert_eq!(products, [json!({"sku": "TEA"})]);
+    // The command has no input, so nobody does the two tasks of staff.
+    let options = format!("--yes --staff --order {}", file.path().display());
+    let printed = [
+        "Ship at least one piece of erp-test/",
+        "INCOMPLETE  Step 1",
+        "passed      Step 2",
+        "25 passed, 0 failed, 2 not tested.",
+    ];
+    assert_prints(&database, &options, 0, &printed);
+
+    let products = receiver
+        .database()
+        .rows("SELECT DISTINCT sku FROM lines ORDER BY sku");
+    assert_eq!(products, [json!({"sku": "COCOA"}), json!({"sku": "TEA"})]);
     assert_eq!(database.count("orders") + database.count("outbox"), 0);
 
     // This receiver reports no sales, so the connection promises too much.
@@ -215,7 +279,8 @@ fn the_command_passes_the_sample_with_an_integrators_own_order() {
         "> GET /orders/erp-test%2F",
         "< 200 {",
         "the rule 'report' has failed",
-        "1 passed, 1 failed, 1 not tested.",
+        "FAILED      Step 3",
+        "1 passed, 1 failed, 25 not tested.",
     ];
     assert_prints(&database, "--yes --only report,cancellation", 1, &evidence);
 

@@ -2,7 +2,10 @@
 
     python3 broken_receivers.py 8090
 
-The copy that breaks the rule `late-copy` is at /late-copy/orders. One process serves them all.
+The copy that breaks the rule `late-copy` is at /late-copy/orders. One process serves them all. The staff of a
+copy have the sample's commands, after the name of its rule:
+
+    python3 broken_receivers.py tax invoice web/1001
 """
 
 import base64
@@ -46,9 +49,14 @@ MISTAKES = {
     "concurrent-payments": ('payment.get("reference", payment["paymentId"])', "insert_payment(payment)"),
     "hold-until-paid": ('desired["mayShip"],', "True,"),
     "repeated-refund": ('refund.get("externalRefundId", refund["refundId"])', "None"),
+    "unpaid-refund": ('refund["paidOutAmount"]', 'refund["amount"]'),
     "cancellation": ('return "service"', "return None"),
+    "late-cancellation": ('return bool(rows_of(erp, sale, "shipments"))', "return False"),
     "nothing-to-cancel": ("return 200, {}", 'return 422, {"message": "There is no such sale."}'),
+    "tax": ('+= Decimal(tax["amount"])', '+= total * Decimal(tax["rate"]) / 100'),
     "amendment": ("if desired is None or ", 'if desired is None or message["type"] == "order.amended" or '),
+    "removed-line": ("SET qty = '0' WHERE", "SET qty = qty WHERE"),
+    "changed-sku": ("sku = excluded.sku, ", ""),
     "hold": ("if desired is None or ", 'if desired is None or message["type"] == "order.released" or '),
     "reopening": ('== "staff" and message["type"] != "order.reopened"', ""),
     "withdrawn-refund": (
@@ -57,6 +65,10 @@ MISTAKES = {
     ),
     "reversed-payment": ('"reversal", reversal["reference"]', '"reversal", None'),
     "late-copy": ('if desired is None or desired["sequence"] <= sale["sequence"]:', "if desired is None:"),
+    # Further mistakes, which one of the rules above must find.
+    "other-number": ('number_of(sale), "sale"', 'sale["reference"], "sale"'),
+    "cancels-and-declines": ('["cancelled"] and not has_shipped(erp, sale):', '["cancelled"]:'),
+    "ships-the-rest": ('desired["mayShip"],', 'desired["mayShip"] or desired["cancelled"],'),
 }
 
 # Two mistakes look for a duplicate before the transaction, and trust that answer inside it. The
@@ -89,9 +101,8 @@ def insert_payment(payment):
     return None if request.is_new else payment["reference"]
 
 
-@functools.cache
-def copy_for(rule):
-    """The sample's request handler, with the mistake for this rule."""
+def load_copy(rule):
+    """The sample's functions and classes by name, with the mistake for this rule."""
     right, wrong = MISTAKES[rule]
     source = SAMPLE.read_text()
     assert source.count(right) == 1, f"the sample has changed, so the mistake for {rule} must too"
@@ -100,7 +111,13 @@ def copy_for(rule):
     source = source.replace(right, wrong).replace('os.environ.get("ERP_DATABASE", "erp.db")', repr(f"{rule}.db"))
     names = {"__name__": rule, "insert_order": insert_order, "insert_payment": insert_payment}
     exec(source, names)
+    return names
 
+
+@functools.cache
+def copy_for(rule):
+    """The sample's request handler, with the mistake for this rule."""
+    names = load_copy(rule)
     with names["connect"]() as erp:
         erp.executescript("BEGIN;" + names["TABLES"] + "COMMIT;")
 
@@ -122,6 +139,9 @@ class Dispatcher(BaseHTTPRequestHandler):
         return is_valid
 
 
-server = ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Dispatcher)
-server.secret = base64.b64decode(os.environ["ORDERS_SECRET_ERP"].removeprefix("whsec_"))
-server.serve_forever()
+if sys.argv[1] in MISTAKES:
+    load_copy(sys.argv.pop(1))["main"]()
+else:
+    server = ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Dispatcher)
+    server.secret = base64.b64decode(os.environ["ORDERS_SECRET_ERP"].removeprefix("whsec_"))
+    server.serve_forever()

@@ -1,15 +1,16 @@
 //! `order-service erp test`: tries the rules of the webhook guide on a tenant's receiver.
 
-use std::fs;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
+use std::{fs, io};
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use order_service::config::Config;
 use order_service::connections::connection::{self, Destination};
 use order_service::id::TenantId;
-use receiver_test::{CHANNEL, OrderTemplate, RULES, ReceiverTest, Verdict};
+use receiver_test::{CHANNEL, OrderTemplate, RULES, ReceiverTest, StaffTask, Summary};
 use url::Url;
 
 use crate::cli::{CliError, hint, open_existing, printable, remote, report};
@@ -29,6 +30,10 @@ pub(crate) struct Test {
     /// Try only the first rule and these, separated by commas.
     #[arg(long, value_name = "RULES", value_delimiter = ',', value_parser = rule_ids())]
     only: Vec<String>,
+    /// Stop twice, so that you can ship one test order in the ERP and invoice another. Only then
+    /// are a cancellation after shipping and the tax tested.
+    #[arg(long)]
+    staff: bool,
     /// Confirm that the ERP is a staging system, in which the test may leave orders and money.
     #[arg(long)]
     yes: bool,
@@ -62,7 +67,7 @@ fn test(config: &Config, args: &Test) -> Result<ExitCode, CliError> {
     // The rest of the URL may hold a credential.
     let url = Url::parse(erp.url.as_deref().unwrap_or_default())?;
     report(format!(
-        "This test creates about 20 orders in the ERP at {}, with payments and refunds, and removes \
+        "This test creates about 25 orders in the ERP at {}, with payments and refunds, and removes \
          none of them. Their references begin with '{CHANNEL}/'.\n",
         url.origin().ascii_serialization()
     ));
@@ -70,29 +75,38 @@ fn test(config: &Config, args: &Test) -> Result<ExitCode, CliError> {
         return Err("nothing was sent; if that ERP is a staging system, add --yes".into());
     }
 
+    if args.staff {
+        test.ask(Arc::new(ask_at_terminal));
+    }
+
     let system = actix_web::rt::System::new();
-    let (mut passed, mut failed, mut not_tested) = (0, 0, 0);
+    let mut findings = Vec::new();
     for rule in ReceiverTest::rules(&args.only) {
         let finding = system.block_on(test.check(rule))?;
         for line in finding.to_string().lines() {
             report(printable(line));
         }
-
-        match finding.verdict {
-            Verdict::Passed => passed += 1,
-            Verdict::Failed(_) => failed += 1,
-            Verdict::NotTested(_) => not_tested += 1,
-        }
+        findings.push(finding);
     }
 
-    report(format!(
-        "\n{passed} passed, {failed} failed, {not_tested} not tested."
-    ));
-    Ok(if failed > 0 {
+    let summary = Summary(&findings);
+    report(format!("\n{summary}"));
+    Ok(if summary.has_failure() {
         ExitCode::FAILURE
     } else {
         ExitCode::SUCCESS
     })
+}
+
+/// Asks whoever runs the test to do a task. Returns `false` if they skip it, or if the input has ended.
+fn ask_at_terminal(task: StaffTask, reference: &str) -> bool {
+    report(format!(
+        "\n{} Then press Enter, or type 'skip'.",
+        task.request(reference)
+    ));
+
+    let answer = io::stdin().lines().next();
+    matches!(answer, Some(Ok(text)) if text.trim().is_empty())
 }
 
 fn template(args: &Test) -> Result<OrderTemplate, String> {
