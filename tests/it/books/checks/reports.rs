@@ -401,6 +401,16 @@ on_either_database! {
         assert_eq!((&check_of(&shop, &order_id).await["verdict"], open_issues(&world)), (&json!("agrees"), vec![]));
     }
 
+    async fn an_erp_that_gets_no_amendment_may_keep_a_renamed_sku(world: World) {
+        let (receiver, shop) = start(&world, REPORTS_SALES);
+        let order_id = sell(&world, &shop, "1").await;
+        let mut renamed = mugs("1");
+        renamed["items"][0]["sku"] = json!("MUG-2");
+        submit::<AmendOrder>(&world, &order_id, &renamed).await;
+
+        assert_eq!((world.count("orders WHERE replaced_skus IS NULL"), receiver.requests("POST")), (1, 1));
+    }
+
     async fn a_declined_cancellation_differs_with_the_reason_of_the_erp(world: World) {
         const REASON: &str = "The ERP returned 422: Goods have left already.";
         let (receiver, shop) = start(&world, FOLLOWS_AND_REPORTS);
