@@ -491,6 +491,18 @@ on_either_database! {
         assert_eq!(world.count("outbox WHERE state = 'waiting'"), 1);
     }
 
+    async fn reconcile_lists_another_sale_and_acts_on_nothing_of_it(world: World) {
+        let (receiver, shop) = start(&world, REPORTS_SALES);
+        sell(&world, &shop, "1").await;
+        world.database().execute("UPDATE orders SET erp_reference = 'SO-1'");
+        respond(&receiver, "1", 200, json!({"erpReference": "SO-9", "sale": shipped_in_full()}));
+
+        let (code, lines, _) = reconcile(world.database(), &["--fix"]);
+
+        assert!(code == 1 && lines[0].contains("another sale for it: SO-9."), "{lines:?}");
+        assert_eq!((world.count("shipments"), open_issues(&world)), (0, vec![json!("report_of_other_sale")]));
+    }
+
     async fn a_payment_whose_response_is_lost_is_looked_up_in_the_report(world: World) {
         let (receiver, shop) = start(&world, REPORTS_SALES);
         let relay = ManualRelay::new(&world, &[]);
