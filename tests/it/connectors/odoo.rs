@@ -427,10 +427,10 @@ async fn a_line_that_repeats_its_parent_becomes_a_note() {
             .await
             .expect("it is taken");
 
-        let sent = orders(&odoo)[0]["sent"].clone();
-        assert_eq!(sent[0]["order_line/product_uom_qty"], "2");
-        assert_eq!(sent[1]["order_line/display_type"], "line_note");
-        assert_eq!(sent[1]["order_line/name"], "Tee, XS");
+        let lines = orders(&odoo)[0]["sent"][1].clone();
+        assert_eq!(lines[0]["order_line/product_uom_qty"], "2");
+        assert_eq!(lines[1]["order_line/display_type"], "line_note");
+        assert_eq!(lines[1]["order_line/name"], "Tee, XS");
     }
 }
 

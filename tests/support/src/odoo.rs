@@ -55,6 +55,7 @@ const COLUMNS: &[&str] = &[
     "message_ids/subtype_id/id",
     "message_ids/body",
     "order_line/id",
+    "order_line/display_type",
     "order_line/technical_price_unit",
     "technical_price_unit",
     "reversed_entry_id/.id",
