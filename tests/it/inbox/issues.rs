@@ -189,7 +189,7 @@ on_either_database! {
 
         for (client, scopes, sees_customer) in [("anna", DESK, true), ("monitor", &["operations:read"][..], false)] {
             let page = world.caller(TENANT, client, scopes).get("/v1/issues").await.expect(200).text();
-            let seen = ["order_changed", "Ľubomíra", "Secret Street"].map(|text| page.contains(text));
+            let seen = ["change_rejected", "Kaviareň, s. r. o.", "Secret Street"].map(|text| page.contains(text));
             assert_eq!(seen, [true, sees_customer, sees_customer], "{page}");
         }
     }
