@@ -498,7 +498,7 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         ),
         C::CheckFailing => (
             "The check of this order keeps failing, so the service misses its shipments and books \
-             nothing for it. Other orders are not affected.",
+             nothing for it.",
             "Open its sale in the ERP, and ask your administrator to mend what the details say. \
              The service tries again every 15 minutes.",
         ),
