@@ -158,7 +158,7 @@ pub enum Ending {
 /// Puts a check back, to be due at `next`, or never. Without a read the order has no verdict, and
 /// keeps its figures.
 ///
-/// Does nothing if the check was made due again since it was taken, because that cause may be newer
+/// The check stays due if it was made due again since it was taken, because that cause may be newer
 /// than the read.
 pub fn put_back(
     db: &mut Db,
@@ -176,9 +176,14 @@ pub fn put_back(
         Ending::Failed(since) => (taken.requested_at, Some(since)),
     };
 
-    let as_taken = order_checks::table
-        .find((tenant_id, &taken.order_id))
-        .filter(order_checks::due_at.eq(taken.due_at));
+    // A run of failures is over even if the check stays due.
+    let row = order_checks::table.find((tenant_id, &taken.order_id));
+    if taken.is_failing() && failing_since.is_none() {
+        let is_over = order_checks::failing_since.eq(None::<Timestamp>);
+        on_db!(&mut *db, conn => diesel::update(row).set(is_over).execute(conn))?;
+    }
+
+    let as_taken = row.filter(order_checks::due_at.eq(taken.due_at));
     on_db!(db, conn => diesel::update(as_taken)
         .set((
             order_checks::due_at.eq(next),
