@@ -291,7 +291,7 @@ on_postgres! {
 
 on_either_database! {
     async fn a_receiver_that_reports_no_sales_gets_no_lookup(world: World) {
-        let (receiver, shop) = start(&world, "{}");
+        let (receiver, shop) = start(&world, r#"{"unknownOutcome":"resend"}"#);
         sell(&world, &shop, "1").await;
 
         assert_eq!(request_checks(&world, &["web/1"]).await["checking"], "unsupported");
