@@ -198,11 +198,14 @@ on_either_database! {
         let trade = Trade::new(&world, "hold");
         trade.erp.always("", Step::Status(404));
 
+        // Each step attempts the new message, and all earlier ones again.
+        let relay = ManualRelay::new(&world, &[("ORDERS_RELAY_PARALLEL", "5")]);
+
         for _ in 0..5 {
             assert_eq!(world.count("connections WHERE paused_until IS NOT NULL"), 0);
             create(&trade.shop, &new_name()).await;
             make_due(&world);
-            trade.relay.step().await;
+            relay.step().await;
         }
         assert_eq!(world.count("connections WHERE paused_until IS NOT NULL"), 1);
     }
