@@ -5,3 +5,6 @@ ALTER TABLE connections ADD COLUMN has_confirmed BOOLEAN NOT NULL DEFAULT FALSE;
 ALTER TABLE outbox ADD COLUMN acknowledged_at TIMESTAMP;
 CREATE INDEX outbox_unconfirmed ON outbox (tenant_id, next_attempt_at)
     WHERE state = 'dead_letter' AND acknowledged_at IS NOT NULL;
+
+INSERT INTO sqlite_stat1 (tbl, idx, stat) VALUES ('outbox', 'outbox_unconfirmed', '10000 1250 1 noskipscan');
+ANALYZE sqlite_schema;
