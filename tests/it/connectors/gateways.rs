@@ -301,15 +301,19 @@ fn cli_help_lists_gateway_options_and_defaults() {
         );
         String::from_utf8([output.stdout, output.stderr].concat()).expect("it is text")
     };
-    let help = run(&["-h"]);
-    for (option, said) in [
-        ("url <URL>", "[required]"),
-        ("secret-env <NAME>", "[required]"),
-        ("web-shop <ID>", "[required]"),
-        ("database <NAME>", "[required]"),
-        ("target <TARGET>", "[default: confirmed]"),
-        ("unknown-outcome <UNKNOWN_OUTCOME>", "[default: lookup]"),
+    for (kind, option, said) in [
+        ("webhook", "url <URL>", "[required]"),
+        ("webhook", "secret-env <NAME>", "[required]"),
+        ("tryton", "web-shop <ID>", "[required]"),
+        ("odoo", "database <NAME>", "[required]"),
+        ("odoo", "target <TARGET>", "[default: confirmed]"),
+        (
+            "webhook",
+            "unknown-outcome <UNKNOWN_OUTCOME>",
+            "[default: lookup]",
+        ),
     ] {
+        let help = run(&["--kind", kind, "-h"]);
         let shown = help.split("--").find(|part| part.starts_with(option));
         assert!(
             shown.is_some_and(|shown| shown.contains(said)),

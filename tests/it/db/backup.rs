@@ -241,7 +241,7 @@ fn restore_keeps_the_old_database_and_rejects_invalid_backups() {
     ]));
     let said = text(&run(&["restore", file]));
     assert!(
-        said.contains("If an ERP or mail server has moved since the backup"),
+        said.contains("change of a connection since the backup"),
         "{said}"
     );
     assert_eq!(

@@ -290,7 +290,7 @@ fn a_backup_of_version_0_4_0_is_restored_and_served() {
             printed.contains("12 pending messages may have been delivered"),
             "{printed}"
         );
-        assert!(printed.contains("people removed since"), "{printed}");
+        assert!(printed.contains("'person remove'"), "{printed}");
         assert_eq!(database.count("orders"), orders);
 
         assert!(run(&database, "migrate status", &[], 0).contains(", 0 pending"));
