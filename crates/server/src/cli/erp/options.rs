@@ -87,12 +87,14 @@ pub(in crate::cli) fn explain_options(set: Command, kind: &str) -> Command {
     let own = options_of(&*driver);
 
     set.after_help(None::<&str>).mut_args(|option| {
-        let is_own = own.iter().any(|other| other.get_id() == option.get_id());
-        if !is_own {
+        let is_same = |other: &Arg| other.get_id() == option.get_id();
+        let Some(place) = own.iter().position(is_same) else {
             return option;
-        }
+        };
+
         option
             .hide(false)
+            .display_order(place)
             .help_heading(format!("Options of {kind}"))
     })
 }
