@@ -39,6 +39,31 @@ pub struct OrderDecision {
     pub by_hand: Option<Issue>,
 }
 
+impl OrderDecision {
+    /// Raises and ends the issues that follow from the `event` of this decision. `before` and
+    /// `version` are the order's ledger and version before that event.
+    pub fn update_issues(
+        &self,
+        issues: &mut IssueList,
+        before: &Ledger,
+        event: &LedgerEvent,
+        version: i64,
+        erp: Capabilities,
+    ) {
+        let after = &self.ledger;
+
+        if let Some(issue) = self.by_hand.clone() {
+            // The order's version is the subject, so each change gets an issue of its own.
+            let issue = issue.subject(&version.to_string());
+            ask_operator(issues, issue);
+        }
+        check_repayment(issues, event, after);
+        duplicate_payment::on_event(issues, event, before);
+        money_issues::on_event(issues, event, after);
+        review(issues, after, erp);
+    }
+}
+
 /// Applies an event to a ledger, and decides how the ERP learns of the event.
 pub fn decide(
     before: &Ledger,

@@ -12,7 +12,7 @@ use ledger::{Ledger, LedgerEvent, LedgerRejection, OrderState, StateEvent, compa
 use super::decision::{self, OrderDecision};
 use super::rows::order::{self, OrderRow, Status};
 use super::rows::{order_check, refund};
-use super::{duplicate_payment, money_issues, restate, stored_ledger};
+use super::{restate, stored_ledger};
 use crate::connections::connectors;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
@@ -225,15 +225,9 @@ impl<'a> Update<'a> {
         self.save_replaced_skus(db)?;
 
         of_erp::update(db, self.tenant_id, self.row, |issues| {
-            if let Some(issue) = self.decision.by_hand.clone() {
-                // The order's version is the subject, so each change gets an issue of its own.
-                let issue = issue.subject(&self.row.version.to_string());
-                decision::ask_operator(issues, issue);
-            }
-            decision::check_repayment(issues, &self.event, after);
-            duplicate_payment::on_event(issues, &self.event, &self.before);
-            money_issues::on_event(issues, &self.event, after);
-            decision::review(issues, after, self.erp);
+            let (before, version) = (&self.before, self.row.version);
+            self.decision
+                .update_issues(issues, before, &self.event, version, self.erp);
         })
     }
 

@@ -3,6 +3,7 @@
 
 use clap::{Args, ValueEnum};
 use ledger::Ledger;
+use ledger::booking::BookingOptions;
 use model::body::{List, Text};
 use model::time::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -57,6 +58,27 @@ impl Bookkeeping {
     #[must_use]
     pub fn pays_out_at(&self, recorded_at: Timestamp) -> bool {
         self.pay_out_refunds && self.pay_out_since <= Some(recorded_at)
+    }
+
+    /// What a request asks for, as far as these options still allow it. Only a connector knows
+    /// whether it can add a rounding line.
+    #[must_use]
+    pub fn options_of(&self, request: &BookkeepingRequest, ledger: &Ledger) -> BookingOptions {
+        let mut options = BookingOptions {
+            is_invoice_due: self.is_invoice_due(ledger),
+            matches: true,
+            sends_documents: self.send_invoices && request.sends_documents,
+            ..BookingOptions::default()
+        };
+
+        if self.invoice.is_some() {
+            options.invoices = request.invoices;
+            options.credit_notes.clone_from(&request.credit_notes);
+        }
+        if self.pay_out_refunds {
+            options.payouts.clone_from(&request.payouts);
+        }
+        options
     }
 
     /// Whether the time has come to invoice an order.

@@ -125,24 +125,12 @@ fn booking_options(
     request: &BookkeepingRequest,
     ledger: &Ledger,
 ) -> BookingOptions {
-    let bookkeeping = connection.bookkeeping;
     let mut products = connection.sales.skus.all();
-    let mut options = BookingOptions {
-        is_invoice_due: bookkeeping.is_invoice_due(ledger),
-        adds_rounding: products.any(|(kind, _)| kind == "rounding"),
-        matches: true,
-        sends_documents: bookkeeping.send_invoices && request.sends_documents,
-        ..BookingOptions::default()
-    };
 
-    if bookkeeping.invoice.is_some() {
-        options.invoices = request.invoices;
-        options.credit_notes.clone_from(&request.credit_notes);
+    BookingOptions {
+        adds_rounding: products.any(|(kind, _)| kind == "rounding"),
+        ..connection.bookkeeping.options_of(request, ledger)
     }
-    if bookkeeping.pay_out_refunds {
-        options.payouts.clone_from(&request.payouts);
-    }
-    options
 }
 
 /// A missing right rejects the message. As a conflict it would hold up the order's later messages.

@@ -551,6 +551,66 @@ impl BookkeepingProgress {
     }
 }
 
+/// What follows for the bookkeeping from a comparison, once no message is on its way to the ERP.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BookkeepingPlan {
+    /// A step is missing, so this request is queued. It replaces any that has failed.
+    Ask(BookkeepingRequest),
+    /// The last message has asked for the missing step in vain. These issues are left for staff.
+    Stuck(Vec<Issue>),
+    /// The service has nothing more to book, so a request that has failed is withdrawn. These issues
+    /// are left for staff.
+    Done(Vec<Issue>),
+}
+
+/// Decides whether the ERP is asked to book something. This function has no I/O and no clock.
+///
+/// `last_request` is the order's newest message to the ERP with its state, if that is a bookkeeping
+/// request which has not been withdrawn.
+#[must_use]
+pub fn plan(
+    ledger: &Ledger,
+    sale: &Sale,
+    comparison: &Comparison,
+    options: &BookingOptions,
+    last_request: Option<&(BookkeepingRequest, State)>,
+) -> BookkeepingPlan {
+    let step = match next_booking(ledger, sale, options) {
+        NextBooking::Book(step) => step,
+        NextBooking::Stop(obstacles) => {
+            return BookkeepingPlan::Done(issues(&obstacles, ledger, sale));
+        }
+        NextBooking::Done => return BookkeepingPlan::Done(Vec::new()),
+    };
+
+    // The same request would end in the same way, so the step needs staff.
+    let request = request(options, &step, sale, comparison);
+    let Some((_, state)) = last_request.filter(|(last, _)| *last == request) else {
+        return BookkeepingPlan::Ask(request);
+    };
+
+    // A dead letter is an issue already, and has the ERP's reason.
+    let mut left_for_staff = issues_without_mails(ledger, sale, options);
+    if *state != State::DeadLetter {
+        left_for_staff.push(issue_of_missing_step(&step, ledger, sale));
+    }
+    BookkeepingPlan::Stuck(left_for_staff)
+}
+
+/// The issues that the order would have if no document were sent. A mail that the ERP rejects
+/// must not hide them, because a payout may wait for the answer to one of them.
+fn issues_without_mails(ledger: &Ledger, sale: &Sale, options: &BookingOptions) -> Vec<Issue> {
+    let without_mails = BookingOptions {
+        sends_documents: false,
+        ..options.clone()
+    };
+
+    match next_booking(ledger, sale, &without_mails) {
+        NextBooking::Stop(obstacles) => issues(&obstacles, ledger, sale),
+        NextBooking::Book(_) | NextBooking::Done => Vec::new(),
+    }
+}
+
 /// A locked order that has just been compared with its sale.
 #[derive(Clone, Copy, Debug)]
 pub struct ComparedOrder<'a> {
@@ -584,49 +644,39 @@ impl ComparedOrder<'_> {
         }
         let has_failed_request = !open_messages.is_empty();
 
-        let left_for_staff = match next_booking(self.ledger, self.sale, options) {
-            NextBooking::Book(step) => return self.ask_once(db, options, &step, retention),
-            NextBooking::Stop(obstacles) => issues(&obstacles, self.ledger, self.sale),
-            NextBooking::Done => Vec::new(),
+        // The last request matters only if a step is missing, which saves most checks a query.
+        let last_request = match next_booking(self.ledger, self.sale, options) {
+            NextBooking::Book(_) => self.last_request(db)?,
+            NextBooking::Stop(_) | NextBooking::Done => None,
         };
 
-        // Staff have booked what the ERP had rejected, or it is no longer the service's to book.
-        if has_failed_request {
+        let plan = plan(
+            self.ledger,
+            self.sale,
+            self.comparison,
+            options,
+            last_request.as_ref(),
+        );
+        if has_failed_request && !matches!(plan, BookkeepingPlan::Stuck(_)) {
             let now = db.now()?;
             self.withdraw_failed_requests(db, retention, now)?;
         }
 
-        Ok(BookkeepingProgress::Done(left_for_staff))
+        match plan {
+            BookkeepingPlan::Ask(request) => self.ask(db, &request),
+            BookkeepingPlan::Stuck(left_for_staff) | BookkeepingPlan::Done(left_for_staff) => {
+                Ok(BookkeepingProgress::Done(left_for_staff))
+            }
+        }
     }
 
-    /// Queues the request for a missing step, unless the same request was the last message.
-    fn ask_once(
+    /// Queues a request.
+    fn ask(
         self,
         db: &mut Db,
-        options: &BookingOptions,
-        step: &Booking,
-        retention: Retention,
+        request: &BookkeepingRequest,
     ) -> Result<BookkeepingProgress, DbError> {
-        let request = request(options, step, self.sale, self.comparison);
-
-        // The same request would end in the same way, so the step needs staff.
-        if let Some((last_request, state)) = self.last_request(db)?
-            && last_request == request
-        {
-            let mut left_for_staff = self.issues_without_mails(options);
-
-            // A dead letter is an issue already, and has the ERP's reason.
-            if state != State::DeadLetter {
-                left_for_staff.push(issue_of_missing_step(step, self.ledger, self.sale));
-            }
-            return Ok(BookkeepingProgress::Done(left_for_staff));
-        }
-
-        // The new request replaces any that has failed.
-        let now = db.now()?;
-        self.withdraw_failed_requests(db, retention, now)?;
-
-        let notice = Notice::BookkeepingDue(&request);
+        let notice = Notice::BookkeepingDue(request);
         let sender = Sender {
             tenant_id: self.tenant_id,
             client_id: "erp/poll",
@@ -649,20 +699,6 @@ impl ComparedOrder<'_> {
     pub fn lacks_only_mail(self, options: &BookingOptions) -> bool {
         let next = next_booking(self.ledger, self.sale, options);
         matches!(next, NextBooking::Book(Booking::Send { .. }))
-    }
-
-    /// The issues that the order would have if no document were sent. A mail that the ERP rejects
-    /// must not hide them, because a payout may wait for the answer to one of them.
-    fn issues_without_mails(self, options: &BookingOptions) -> Vec<Issue> {
-        let without_mails = BookingOptions {
-            sends_documents: false,
-            ..options.clone()
-        };
-
-        match next_booking(self.ledger, self.sale, &without_mails) {
-            NextBooking::Stop(obstacles) => issues(&obstacles, self.ledger, self.sale),
-            NextBooking::Book(_) | NextBooking::Done => Vec::new(),
-        }
     }
 
     /// The kind and the state of each of the order's open messages to the ERP.

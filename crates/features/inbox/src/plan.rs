@@ -301,6 +301,33 @@ pub enum InboxAction {
     Raise(Issue),
 }
 
+/// What the processing of an event does with a plan.
+#[derive(Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a task is matched as soon as it is made, and never stored"
+)]
+pub enum NextTask {
+    /// Perform this action, and then plan again.
+    Perform(InboxAction),
+    /// Nothing is left to perform. Store these issues, and complete the event.
+    Commit(Vec<Issue>),
+}
+
+/// Picks a plan's first action that is not an issue. The issues count only if there is no such
+/// action, because the result of that action may change them.
+#[must_use]
+pub fn next_task(actions: Vec<InboxAction>) -> NextTask {
+    let mut raised = Vec::new();
+    for action in actions {
+        match action {
+            InboxAction::Raise(issue) => raised.push(issue),
+            action => return NextTask::Perform(action),
+        }
+    }
+    NextTask::Commit(raised)
+}
+
 /// Returns what has to be done about an order, in the sequence in which to do it.
 #[must_use]
 pub fn plan(facts: &InboxFacts) -> Vec<InboxAction> {

@@ -37,8 +37,8 @@ use order_service::problem::{Code, Problem};
 
 use super::plan::restore::{self, Arrival};
 use super::plan::{
-    CommandRejection, EventFacts, EventKind, InboxAction, InboxCommand, InboxFacts, OurOrder,
-    ShopFacts, plan,
+    CommandRejection, EventFacts, EventKind, InboxAction, InboxCommand, InboxFacts, NextTask,
+    OurOrder, ShopFacts, next_task, plan,
 };
 use super::queries::{applied_snapshots, event_queue, past_commands, shop_poll};
 use super::staleness::{self, Applied};
@@ -746,31 +746,6 @@ impl EventJob<'_> {
             })
             .await
     }
-}
-
-/// What the processing of an event does with a plan.
-#[expect(
-    clippy::large_enum_variant,
-    reason = "a task is matched as soon as it is made, and never stored"
-)]
-enum NextTask {
-    /// Perform this action, and then plan again.
-    Perform(InboxAction),
-    /// Nothing is left to perform. Store these issues, and complete the event.
-    Commit(Vec<Issue>),
-}
-
-/// Picks a plan's first action that is not an issue. The issues count only if there is no such
-/// action, because the result of that action may change them.
-fn next_task(actions: Vec<InboxAction>) -> NextTask {
-    let mut raised = Vec::new();
-    for action in actions {
-        match action {
-            InboxAction::Raise(issue) => raised.push(issue),
-            action => return NextTask::Perform(action),
-        }
-    }
-    NextTask::Commit(raised)
 }
 
 /// Whether a snapshot is of another order than the one that a row remembers.
