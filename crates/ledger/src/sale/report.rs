@@ -43,7 +43,8 @@ model::body! {
     /// empty list says that the ERP has none.
     pub struct SaleReport {
         /// `cancelled` is final: never report it while staff amend a sale. It cancels the order if
-        /// `shipments` is `[]` and no shipment is recorded, and otherwise raises an issue.
+        /// `shipments` is `[]` and no shipment is recorded, or if all that has shipped is
+        /// `returned`. Otherwise it raises an issue.
         status: ReportedStatus,
         /// Whether nothing is left to ship, even if less has shipped than was ordered. If absent,
         /// the shipped quantities decide.

@@ -44,7 +44,7 @@ impl Sale {
 
     /// Whether it is certain that the customer has no goods, so that the order can be cancelled.
     ///
-    /// That is so if neither side has a shipment, or if the ERP lists the returns that have brought
+    /// That is so if neither side has a shipment, or if the ERP says that returns have brought
     /// everything back. A sale that does not list its shipments proves nothing.
     #[must_use]
     pub fn rules_out_goods(&self, ledger: &Ledger) -> bool {
@@ -55,7 +55,12 @@ impl Sale {
             return ledger.shipments().is_empty();
         }
 
-        !self.lacks(Unreported::ReturnNumbers) && !self.customer_has_goods()
+        // A client can post shipments that a report does not list, so the ledger has to agree.
+        let mut recorded = ledger.goods();
+        let is_all_back = !self.lacks(Unreported::ReturnNumbers)
+            || recorded.all(|(line, goods)| line.line_id.is_some() && goods.kept().is_zero());
+
+        is_all_back && !self.customer_has_goods()
     }
 
     /// Decides whether the sale is finished, if the ERP does not say. The rule is that of a shipment

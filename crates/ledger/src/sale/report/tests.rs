@@ -34,6 +34,23 @@ fn sections(sale: &Sale) -> String {
 }
 
 #[test]
+fn a_report_rules_goods_out_once_all_that_has_shipped_is_returned() {
+    for (events, returned, expected) in [
+        ("ship 2, return 2", 2, true),
+        ("ship 2, return 1", 1, false),
+        // A client has posted a further mug.
+        ("ship 3, return 2", 2, false),
+    ] {
+        let sale = read(&format!(
+            r#""shipments":[{{"externalShipmentId":"s"}}],
+            "lines":[{{"lineId":"mug","shipped":2,"returned":{returned}}}]"#
+        ));
+        let ledger = crate::sale::notation::play(events).unwrap();
+        assert_eq!(sale.unwrap().rules_out_goods(&ledger), expected, "{events}");
+    }
+}
+
+#[test]
 fn a_missing_section_is_unknown_and_an_empty_one_is_not() {
     for (fields, expected) in [
         ("", ""),
