@@ -183,11 +183,6 @@ impl ErpSale {
         self.price - credited + self.past.lost_change
     }
 
-    /// The total of the lines that the connector has written.
-    pub fn price_as_sent(&self) -> i64 {
-        self.price
-    }
-
     /// The tax of [`ErpSale::net_as_sent`].
     fn tax_as_sent(&self) -> Tax {
         let credited: Tax = self.credits.iter().map(|credit| credit.tax).sum();

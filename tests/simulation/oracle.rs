@@ -140,6 +140,7 @@ impl Difference {
 
             // Something has not reached the ERP.
             C::ChangeRejected => &[
+                D::UnreturnedRefund,
                 D::Tax,
                 D::Content,
                 D::NetSale,
@@ -148,6 +149,7 @@ impl Difference {
                 D::GoodsTooEarly,
             ],
             C::RefundDeleted => &[
+                D::UnreturnedRefund,
                 D::NetSale,
                 D::Tax,
                 D::NetPaid,
@@ -206,12 +208,11 @@ fn differences(world: &World) -> Vec<Difference> {
     found
 }
 
-/// The shop, with as much charged back as is set off against its unreturned refunds.
+/// The shop as its bank statements show it.
 ///
-/// Nothing says which money a chargeback has taken, or which debt a further payment has paid. So
-/// the sums decide. A customer pays 60 for what is then reduced to 50, and charges 10 back. That has
-/// taken only the overpayment, so a refund of 3 that nobody has returned is still owed. If the order
-/// is raised instead, and the customer has paid just its net sale, nobody owes anything.
+/// A customer pays 60, is granted a refund of 3 that nobody returns, and charges 10 back. Nothing
+/// says whether those 10 include the 3, so the oracle does not decide that. It only sets the 50 that
+/// the shop has against the 57 that the sale is worth.
 fn shop_to_judge(world: &World) -> Cow<'_, Shop> {
     let mut chargebacks = world.sum_of_chargebacks();
     if chargebacks == 0 {
@@ -224,27 +225,19 @@ fn shop_to_judge(world: &World) -> Cow<'_, Shop> {
     if world.unrecorded_chargeback.is_some() {
         shop.cash += shop.charged_back;
         chargebacks -= shop.charged_back;
+        shop.charged_back = 0;
     }
 
-    // While staff have yet to enter a change, the ERP's net sale is out of date. The true one is at
-    // most the total, and is judged after their work.
-    let awaits_change = [IssueCode::ChangeRejected, IssueCode::RefundDeleted];
-    let is_out_of_date = world.service.issues.has_open(&awaits_change);
-
-    let net_sale = match &world.sale {
-        Some(sale) if !sale.is_cancelled && is_out_of_date => shop.total(),
-        Some(sale) if !sale.is_cancelled || shop.is_active() || goods::has_any(sale) => {
-            let waiting_change = if is_out_of_date {
-                shop.total() - sale.price_as_sent()
-            } else {
-                0
-            };
-            (sale.net_as_sent() + waiting_change).max(0)
-        }
-        _ => 0,
-    };
-    let missing = net_sale + shop.unreturned() - shop.cash;
-    shop.charged_back = missing.clamp(0, chargebacks);
+    if chargebacks > 0 && shop.unreturned() > 0 {
+        let worth = match &world.sale {
+            Some(sale) if !sale.is_cancelled || shop.is_active() || goods::has_any(sale) => {
+                sale.net_as_sent().max(0)
+            }
+            _ => 0,
+        };
+        let surplus = (shop.cash - worth).max(0);
+        shop.charged_back = shop.unreturned() - surplus;
+    }
 
     Cow::Owned(shop)
 }
