@@ -1,14 +1,14 @@
 //! One sale in an ERP: its lines, its goods and its books. Amounts are whole euros.
 //!
 //! The ERP keeps records of its own. The [`connector`] changes them for the service's messages, and
-//! [`staff`] change them as they please.
+//! [`staff`] change them as they please. A [`receiver`] needs no connector.
 
 pub mod books;
 mod connector;
+mod receiver;
 mod staff;
 
 use ledger::sale::{DocumentOrigin, DocumentStatus};
-use rust_decimal::Decimal;
 
 use crate::generator::{PRODUCTS, Pieces, Product};
 use crate::tax::Tax;
@@ -36,10 +36,12 @@ pub struct ErpSale {
     pub books: Books,
     pub edits: Edits,
     pub past: Past,
+    /// `None` unless this ERP follows the desired state.
+    applied: Option<receiver::Applied>,
 }
 
 /// The part of a refund that lowers the sale.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Credit {
     /// `None` if staff write the credit note.
     refund_id: Option<String>,
@@ -108,20 +110,13 @@ pub struct Movement {
     pub amount: i64,
 }
 
-pub fn whole(number: Decimal) -> i64 {
-    assert!(number.fract().is_zero(), "{number} is not whole");
-    i64::try_from(number).unwrap()
+impl Movement {
+    pub fn is_chargeback(&self) -> bool {
+        self.name.starts_with("reversal ")
+    }
 }
 
 impl ErpSale {
-    /// A sale of this total, without goods and books.
-    pub fn with_price(price: i64) -> ErpSale {
-        ErpSale {
-            price,
-            ..ErpSale::default()
-        }
-    }
-
     /// The total of the sale's lines, with the edits of staff.
     pub fn total(&self) -> i64 {
         let removed = PRODUCTS.map(|product| self.edits.removed[product] * self.prices[product]);
@@ -134,6 +129,11 @@ impl ErpSale {
     pub fn to_invoice(&self) -> i64 {
         if self.is_cancelled {
             return 0;
+        }
+
+        // Such a sale is worth its net sale, whatever its documents are for.
+        if self.follows_desired_state() {
+            return self.total() - self.books.net();
         }
         self.total() - self.books.invoiced_lines()
     }
@@ -151,17 +151,27 @@ impl ErpSale {
             }
         }
 
-        Tax::of(by_rate)
+        // A desired state brings its own tax, so only the edits count.
+        Tax::of(by_rate) - self.tax_by_products() + self.tax_of_lines_as_sent()
     }
 
-    /// The tax of the lines that the connector has written.
+    /// The tax of the lines that the service has sent.
     fn tax_of_lines_as_sent(&self) -> Tax {
+        let applied = self.applied.as_ref();
+        applied.map_or(self.tax_by_products(), |applied| applied.tax)
+    }
+
+    /// The tax that the products' own rates give.
+    fn tax_by_products(&self) -> Tax {
         let books = self.ordered[1] * self.prices[1];
         Tax::of([self.price - books, books])
     }
 
     /// The tax in what the ERP offers to invoice.
     fn tax_to_invoice(&self) -> Tax {
+        if self.follows_desired_state() {
+            return self.tax() - self.books.tax();
+        }
         self.tax() - self.books.tax_of_invoiced_lines()
     }
 
@@ -198,7 +208,7 @@ impl ErpSale {
     }
 
     /// What the customer lacks of the pieces that are sold and not credited.
-    pub fn missing(&self) -> Pieces {
+    fn missing(&self) -> Pieces {
         PRODUCTS.map(|product| {
             let credited: i64 = self.credits.iter().map(|one| one.goods[product]).sum();
             (self.ordered[product] - credited - self.kept(product)).max(0)

@@ -26,14 +26,36 @@ pub enum Method {
     CashOnDelivery,
 }
 
+/// The kinds of ERP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::enum_variant_names, reason = "they differ in what they follow")]
+pub enum Erp {
+    /// It cannot change a sale, and shows only what has left and come back.
+    FollowsMessages,
+    /// A receiver of webhooks that accepts every message, and reports its sales.
+    FollowsDesiredState,
+    /// Like Odoo. Only here do the three options of the bookkeeping have an effect.
+    FollowsLedger,
+}
+
+impl Erp {
+    pub const ALL: [Erp; 3] = [
+        Erp::FollowsMessages,
+        Erp::FollowsDesiredState,
+        Erp::FollowsLedger,
+    ];
+
+    pub fn shows_books(self) -> bool {
+        self != Erp::FollowsMessages
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent choices")]
 pub struct Setup {
     pub method: Method,
     pub ordered: Pieces,
-    /// Whether the ERP can change a sale and reports its books, like Odoo. If not, it only follows
-    /// its messages, and the three options of the bookkeeping have no effect.
-    pub erp_amends: bool,
+    pub erp: Erp,
     /// Whether a clerk follows the desk's advice at the end.
     pub has_clerk: bool,
     /// Where the advice offers both, whether the clerk changes the shop and not the ERP.
@@ -297,7 +319,7 @@ impl Sequence {
         let setup = Setup {
             method: pick(rng, &[Card, Card, Transfer, CashOnDelivery]),
             ordered: [rng.i64(1..=3), rng.i64(0..=2)],
-            erp_amends: rng.u8(..4) > 0,
+            erp: Erp::ALL[usize::from(rng.u8(..4).min(2))],
             has_clerk: rng.bool(),
             prefers_shop: rng.bool(),
             invoice: pick(rng, &[None, Some(Shipped), Some(Paid)]),

@@ -9,23 +9,26 @@ use connector::erp::bookkeeping::{Bookkeeping, BookkeepingRequest};
 use connector::erp::{Capabilities, MessageType};
 use connector::shop::{ShopRefund, Snapshot, Stage};
 use inbox::plan::{
-    self, EventFacts, EventKind, InboxAction, InboxCommand, InboxFacts, OurOrder, ShopFacts,
+    self, EventFacts, EventKind, InboxAction, InboxCommand, InboxFacts, NextTask, OurOrder,
+    ShopFacts,
 };
 use ledger::comparison::{Comparison, RecordedPayment};
 use ledger::{
-    CancelledBy, Ledger, LedgerEvent, LedgerRejection, OrderState, ReversedPayment, StateEvent,
-    StoredLedger,
+    CancelledBy, Ledger, LedgerEvent, LedgerRejection, OrderState, RefundEntry, ReversedPayment,
+    StateEvent,
 };
 use model::body::Body;
+use model::payment::Reversal;
 use model::time::Timestamp;
 use order_service::id::OrderId;
 use order_service::issues::{Answer, Issue, IssueCode, IssueList, IssueState, booked_by_closing};
-use order_service::orders::rows::order::booked_by_hand::{ManualBooking, ManualKind};
-use order_service::orders::stored_ledger::count_booked_by_hand;
-use order_service::orders::{decision, money_issues, questions};
+use order_service::orders::rows::order::booked_by_hand::ManualBooking;
+use order_service::orders::stored_ledger::{count_booked_by_hand, note_returned_pieces};
+use order_service::orders::{decision, questions};
+use order_service::outbox::State;
 use order_service::problem::Code;
 
-use crate::generator::Setup;
+use crate::generator::{Erp, Setup};
 use crate::shop::Shop;
 use crate::snapshot::PAYMENT_NAME;
 
@@ -50,6 +53,10 @@ pub enum Bug {
     PostsWrongTax,
     /// A refund that has bypassed the gateway is paid out without a question.
     PaysOutManualRefund,
+    /// A chargeback is never set off against an unreturned refund.
+    SetsOffNoChargeback,
+    /// A chargeback is set off against an unreturned refund even if its dispute was won.
+    SetsOffEveryChargeback,
 }
 
 /// A message to the ERP.
@@ -58,8 +65,18 @@ struct Message {
     /// The ledger from which it was written.
     ledger: Ledger,
     releases_hold: bool,
-    /// The payment that it reports.
-    payment: Option<RecordedPayment>,
+    /// The sequence of its desired state. `None` if it has no such state.
+    sequence: Option<i64>,
+    money: Option<Money>,
+}
+
+/// The money that a message reports.
+enum Money {
+    Payment(RecordedPayment),
+    Refund(Box<RefundEntry>),
+    /// The id of the refund.
+    WithdrawnRefund(String),
+    Reversal(Reversal),
 }
 
 pub struct Service {
@@ -86,7 +103,9 @@ pub struct Service {
     /// A request that has been delivered, and that is going to arrive once more.
     repeated_request: Option<BookkeepingRequest>,
     /// The newest message, if that is a bookkeeping request.
-    last_request: Option<BookkeepingRequest>,
+    last_request: Option<(BookkeepingRequest, State)>,
+    /// The sequence of the newest desired state.
+    sequence: i64,
     is_exported: bool,
     reopened_version: Option<i64>,
     shipped_at: Option<Timestamp>,
@@ -96,19 +115,32 @@ pub struct Service {
 
 impl Service {
     pub fn new(shop: &Shop, setup: Setup, bug: Option<Bug>) -> Service {
-        let mut erp = Capabilities {
-            reopens: true,
-            ..Capabilities::default()
-        };
         let mut bookkeeping = Bookkeeping::default();
-        if setup.erp_amends {
-            erp = Capabilities {
-                reverses_payments: false,
-                ..Capabilities::ALL
-            };
-            bookkeeping.invoice = setup.invoice;
-            bookkeeping.pay_out_refunds = setup.pays_out;
-        }
+        let (erp, books_payments) = match setup.erp {
+            Erp::FollowsMessages => {
+                let reopens = Capabilities {
+                    reopens: true,
+                    ..Capabilities::default()
+                };
+                (reopens, false)
+            }
+            Erp::FollowsDesiredState => {
+                let accepts_all = Capabilities {
+                    follows_desired_state: true,
+                    ..Capabilities::ALL
+                };
+                (accepts_all, true)
+            }
+            Erp::FollowsLedger => {
+                bookkeeping.invoice = setup.invoice;
+                bookkeeping.pay_out_refunds = setup.pays_out;
+                let like_odoo = Capabilities {
+                    reverses_payments: false,
+                    ..Capabilities::ALL
+                };
+                (like_odoo, setup.books_payments)
+            }
+        };
 
         let snapshot = shop.snapshot();
         let mut service = Service {
@@ -122,13 +154,14 @@ impl Service {
             now: Timestamp::default(),
             erp,
             bookkeeping,
-            books_payments: setup.erp_amends && setup.books_payments,
+            books_payments,
             payments: Vec::new(),
             manual_bookings: Vec::new(),
             outbox: Vec::new(),
             open_request: None,
             repeated_request: None,
             last_request: None,
+            sequence: 0,
             is_exported: false,
             reopened_version: None,
             shipped_at: None,
@@ -143,11 +176,13 @@ impl Service {
     /// Queues a message that has the current ledger, and returns it for further details.
     fn enqueue(&mut self, kind: MessageType) -> &mut Message {
         self.last_request = None;
+        self.sequence += 1;
         self.outbox.push(Message {
             kind,
             ledger: self.ledger.clone(),
             releases_hold: false,
-            payment: None,
+            sequence: Some(self.sequence),
+            money: None,
         });
         self.outbox.last_mut().unwrap()
     }
@@ -155,27 +190,20 @@ impl Service {
     /// Executes a command.
     pub fn apply(&mut self, event: &LedgerEvent) -> Result<(), LedgerRejection> {
         let decision = decision::decide(&self.ledger, event, self.erp)?;
-        let was_cancelled = self.ledger.state().is_cancelled();
-        self.ledger = decision.ledger;
+        let before = std::mem::replace(&mut self.ledger, decision.ledger.clone());
+        decision.update_issues(&mut self.issues, &before, event, self.version, self.erp);
         self.version += 1;
 
         let state = self.ledger.state();
-        if state.is_cancelled() != was_cancelled {
+        if state.is_cancelled() != before.state().is_cancelled() {
             self.announces_cancellation = state
                 .cancelled_by()
                 .is_some_and(|by| by != CancelledBy::Shop);
         }
-        if let Some(issue) = decision.by_hand {
-            decision::ask_operator(&mut self.issues, issue.subject(&self.version.to_string()));
-        }
 
-        let mut payment = None;
-        if let LedgerEvent::Paid(name, paid) = event {
-            payment = Some(RecordedPayment {
-                name: name.clone(),
-                amount: paid.amount,
-            });
-            self.payments.extend(payment.clone());
+        let money = self.money_of(event);
+        if let Some(Money::Payment(payment)) = &money {
+            self.payments.push(payment.clone());
         }
 
         match decision.message {
@@ -184,7 +212,10 @@ impl Service {
             Some(kind) => {
                 let message = self.enqueue(kind);
                 message.releases_hold = decision.releases_hold;
-                message.payment = payment;
+                message.money = money;
+                if kind == MessageType::PaymentReceived && !decision.releases_hold {
+                    message.sequence = None;
+                }
             }
             None => {}
         }
@@ -194,9 +225,37 @@ impl Service {
             self.enqueue(kind);
         }
 
-        money_issues::on_event(&mut self.issues, event, &self.ledger);
-        self.review();
+        self.plant_bugs_in_issues();
+        self.load_ledger();
         Ok(())
+    }
+
+    /// The money of an event that the ledger has just accepted.
+    fn money_of(&self, event: &LedgerEvent) -> Option<Money> {
+        let money = match event {
+            LedgerEvent::Paid(name, payment) => Money::Payment(RecordedPayment {
+                name: name.clone(),
+                amount: payment.amount,
+            }),
+            LedgerEvent::Refunded(id, _) => Money::Refund(self.ledger.refund(id)?.clone().into()),
+            LedgerEvent::RefundDeleted(id) => Money::WithdrawnRefund(id.clone()),
+            LedgerEvent::PaymentReversed(_, reversal) => Money::Reversal(reversal.clone()),
+            _ => return None,
+        };
+        Some(money)
+    }
+
+    /// Stores the ledger and loads it again, which counts anew what was booked by hand.
+    fn load_ledger(&mut self) {
+        if self.manual_bookings.is_empty() {
+            return;
+        }
+
+        let mut stored = self.ledger.clone().into_stored();
+        stored.refunds.retain(|entry| entry.id.is_some());
+
+        self.ledger = Ledger::from_stored(stored);
+        count_booked_by_hand(&mut self.ledger, &self.manual_bookings);
     }
 
     /// The shop's payment, if the service has recorded it.
@@ -236,28 +295,65 @@ impl Service {
         self.outbox.clear();
         self.enqueue(MessageType::OrderCreated);
 
-        for payment in self.payments.clone() {
-            self.enqueue(MessageType::PaymentReceived).payment = Some(payment);
-        }
+        let payments = self.payments.iter().cloned().map(Money::Payment);
+        let refunds = self.ledger.refunds().iter().filter(|one| one.id.is_some());
+        let refunds = refunds.map(|entry| Money::Refund(entry.clone().into()));
+        let reversals = self.ledger.reversals().iter();
+        let reversals = reversals.map(|entry| Money::Reversal(entry.reversal.clone()));
 
-        for entry in self.ledger.refunds().to_vec() {
-            let with_one_refund = Ledger::from_stored(StoredLedger {
-                refunds: vec![entry],
-                ..self.ledger.clone().into_stored()
-            });
-            self.enqueue(MessageType::RefundCreated).ledger = with_one_refund;
+        let all: Vec<Money> = payments.chain(refunds).chain(reversals).collect();
+        for money in all {
+            let kind = match money {
+                Money::Payment(_) => MessageType::PaymentReceived,
+                Money::Reversal(_) if self.erp.reverses_payments => MessageType::PaymentReversed,
+                Money::Reversal(_) | Money::WithdrawnRefund(_) => continue,
+                Money::Refund(_) => MessageType::RefundCreated,
+            };
+
+            // These messages are older than the export, and so are their desired states.
+            let message = self.enqueue(kind);
+            message.sequence = None;
+            message.money = Some(money);
         }
     }
 
-    pub fn review(&mut self) {
+    fn review(&mut self) {
         decision::review(&mut self.issues, &self.ledger, self.erp);
-        let is_silent = match self.bug {
-            Some(Bug::KeepsMoneyOfCancelledOrder) => self.snapshot.stage == Stage::Cancelled,
-            Some(Bug::CancelsWhenMarkedRefunded) => self.snapshot.stage == Stage::Refunded,
-            _ => false,
+        self.plant_bugs_in_issues();
+    }
+
+    /// Changes the issues as the planted bug would have raised them.
+    fn plant_bugs_in_issues(&mut self) {
+        const NOT_RETURNED: IssueCode = IssueCode::RefundNotReturned;
+
+        let Some(bug) = self.bug else {
+            return;
         };
-        if is_silent && self.ledger.state().is_cancelled() {
-            self.issues.set(IssueCode::PaidNotRefunded, None);
+        let balance = self.ledger.balance();
+        let stage = &self.snapshot.stage;
+
+        match bug {
+            Bug::KeepsMoneyOfCancelledOrder
+                if balance.is_cancelled && *stage == Stage::Cancelled =>
+            {
+                self.issues.set(IssueCode::PaidNotRefunded, None);
+            }
+            Bug::CancelsWhenMarkedRefunded if balance.is_cancelled && *stage == Stage::Refunded => {
+                self.issues.set(IssueCode::PaidNotRefunded, None);
+            }
+            Bug::SetsOffEveryChargeback if balance.reversed >= balance.unreturned => {
+                self.issues.set(NOT_RETURNED, None);
+            }
+            Bug::SetsOffNoChargeback => {
+                let mut stored = self.ledger.clone().into_stored();
+                stored.reversals.clear();
+
+                let mut issues = IssueList::default();
+                decision::review(&mut issues, &Ledger::from_stored(stored), self.erp);
+                let questions = issues.open(NOT_RETURNED).cloned().collect();
+                self.issues.replace(&[NOT_RETURNED], questions);
+            }
+            _ => {}
         }
     }
 
@@ -316,27 +412,26 @@ impl Service {
                 facts.ours = Some(self.our_order());
             }
             facts.issues.clone_from(&self.issues.0);
-            let actions = plan::plan(&facts);
-            match actions
-                .iter()
-                .find(|action| !matches!(action, InboxAction::Raise(_)))
-            {
-                Some(InboxAction::Submit(step, body)) => {
-                    let rejection = self.submit(step, body).err();
+            let action = match plan::next_task(plan::plan(&facts)) {
+                NextTask::Perform(action) => action,
+                NextTask::Commit(raised) => break raised,
+            };
+            match action {
+                InboxAction::Submit(step, body) => {
+                    let rejection = self.submit(&step, &body).err();
                     let rejection = rejection.map(|why| plan::CommandRejection {
                         code: matches!(why, LedgerRejection::Overpayment(_))
                             .then_some(Code::Overpayment),
                         detail: format!("{why:?}"),
                     });
-                    facts.results.commands.push((step.clone(), rejection));
+                    facts.results.commands.push((step, rejection));
                     assert!(facts.results.commands.len() < 100, "the plan does not end");
                 }
-                Some(InboxAction::FetchRefunds) => {
+                InboxAction::FetchRefunds => {
                     facts.results.refunds = Some(Ok(self.fetch_refunds(shop)));
                 }
-                Some(InboxAction::Refetch) => facts.results.refetch = Some(Ok(())),
-                Some(other) => panic!("an imported order needs no {other:?}"),
-                None => break actions,
+                InboxAction::Refetch => facts.results.refetch = Some(Ok(())),
+                other => panic!("an imported order needs no {other:?}"),
             }
         };
         self.store_issues(raised);
@@ -361,21 +456,15 @@ impl Service {
         refunds
     }
 
-    fn store_issues(&mut self, raised: Vec<InboxAction>) {
-        let is_raised = |issue: &Issue| {
-            raised
-                .iter()
-                .any(|action| matches!(action, InboxAction::Raise(other) if other.is(issue)))
-        };
+    fn store_issues(&mut self, raised: Vec<Issue>) {
+        let is_raised = |issue: &Issue| raised.iter().any(|other| other.is(issue));
         self.issues.0.retain(|(issue, state)| {
             !issue.code.is_of_inbox()
                 || is_raised(issue)
                 || (*state == IssueState::Closed && issue.code.is_permanent())
         });
-        for action in raised {
-            if let InboxAction::Raise(issue) = action {
-                self.issues.raise(issue);
-            }
+        for issue in raised {
+            self.issues.raise(issue);
         }
         self.review();
     }
@@ -443,29 +532,16 @@ impl Service {
     pub fn close(&mut self, issue: &Issue) {
         self.mark_as_closed(issue);
 
+        if let Some(mut booking) = booked_by_closing(issue) {
+            note_returned_pieces(&mut booking.lines, &self.ledger);
+            self.manual_bookings.push(booking);
+            self.load_ledger();
+        }
         if let Some(event) = decision::chosen_by_closing(issue, &self.ledger) {
             self.apply(&event).unwrap();
         }
-        if let Some(booking) = booked_by_closing(issue) {
-            count_booked_by_hand(&mut self.ledger, std::slice::from_ref(&booking));
-
-            let is_deletion = booking.kind == ManualKind::RefundDeletion;
-            self.manual_bookings.push(booking);
-            if is_deletion {
-                self.count_manual_bookings_again();
-            }
-        }
         self.version += 1;
         self.review();
-    }
-
-    /// Counts what was booked by hand anew, as the service does whenever it loads the order.
-    fn count_manual_bookings_again(&mut self) {
-        let mut stored = self.ledger.clone().into_stored();
-        stored.refunds.retain(|entry| entry.id.is_some());
-
-        self.ledger = Ledger::from_stored(stored);
-        count_booked_by_hand(&mut self.ledger, &self.manual_bookings);
     }
 
     pub fn differs(&self) -> bool {
@@ -474,18 +550,19 @@ impl Service {
             .is_some_and(|comparison| !comparison.differences.is_empty())
     }
 
-    pub fn open_issues(&self) -> Vec<&Issue> {
+    pub fn open_issues(&self) -> Vec<Issue> {
         self.issues
             .0
             .iter()
             .filter(|(_, state)| *state == IssueState::Open)
-            .map(|(issue, _)| issue)
+            .map(|(issue, _)| issue.clone())
             .collect()
     }
 
     /// Whether the service would evaluate the order again after a change on our side.
     pub fn wants_recheck(&self) -> bool {
-        !self.open_issues().is_empty()
+        let mut issues = self.issues.0.iter();
+        issues.any(|(_, state)| *state == IssueState::Open)
             || matches!(self.ledger.state(), OrderState::CancelDeclined(_))
     }
 }

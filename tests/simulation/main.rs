@@ -2,9 +2,9 @@
 //!
 //! A seed gives a sequence of events in a shop, in an ERP and at the desk. Between the two systems
 //! run the service's own planners and decisions, including those about invoices and payouts. At the
-//! end an oracle, which reads only the shop and the ERP, checks three properties: no silence, no
-//! false alarm, and advice that works. It also checks that the service has booked nothing twice,
-//! and has posted nothing wrong.
+//! end an oracle, which knows only the shop, the bank and the ERP, checks three properties: no
+//! silence, no false alarm, and advice that works. It also checks that the service has booked
+//! nothing twice, and has posted nothing wrong.
 //!
 //! [`public_api`] plays such sequences through the real binary instead.
 //!
@@ -31,7 +31,7 @@ use std::thread;
 
 use generator::{Event, Sequence, Step};
 use in_memory::Bug;
-use oracle::Difference::TooFewGoods;
+use oracle::Difference::{SurplusAfterChargeback, TooFewGoods};
 use oracle::Violation;
 use world::World;
 
@@ -47,7 +47,7 @@ fn play(sequence: &Sequence, bug: Option<Bug>) -> (World, Result<(), Violation>)
     let mut verdict = judge(&mut world);
 
     // An ERP without readable books shows that a delivery lacks goods only when it has left.
-    if !sequence.setup.erp_amends
+    if !sequence.setup.erp.shows_books()
         && let Err(Violation::Silence(TooFewGoods) | Violation::AdviceFails(TooFewGoods)) = verdict
     {
         world.play(Step::plain(Event::ShipAll));
@@ -59,13 +59,18 @@ fn play(sequence: &Sequence, bug: Option<Bug>) -> (World, Result<(), Violation>)
 
 fn judge(world: &mut World) -> Result<(), Violation> {
     world.catch_up();
-    oracle::check_issues(world)?;
-
-    if world.setup.has_clerk {
-        clerk::follow_advice(world);
-        oracle::check_agreement(world)?;
+    oracle::check_issues(&world.facts(), &world.service.open_issues())?;
+    if !world.setup.has_clerk {
+        return Ok(());
     }
-    Ok(())
+
+    for _ in 0..clerk::MAX_ISSUES {
+        if !world.work_on_issue() {
+            break;
+        }
+        oracle::check_harm(&world.facts(), &world.service.open_issues())?;
+    }
+    oracle::check_agreement(&world.facts(), &world.service.open_issues())
 }
 
 /// How a sequence fails, if it does.
@@ -195,4 +200,18 @@ fn planted_wrong_bookings_are_found_although_an_issue_may_report_them() {
     ] {
         assert_found(bug, |violation| violation == expected);
     }
+}
+
+#[test]
+fn planted_errors_in_the_formula_for_chargebacks_are_found() {
+    assert_found(Bug::SetsOffNoChargeback, |violation| {
+        violation == Violation::ReturnsChargedBackMoney
+    });
+    assert_found(Bug::SetsOffEveryChargeback, |violation| {
+        matches!(
+            violation,
+            Violation::Silence(SurplusAfterChargeback)
+                | Violation::AdviceFails(SurplusAfterChargeback)
+        )
+    });
 }

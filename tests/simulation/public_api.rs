@@ -2,13 +2,15 @@
 //!
 //! The shop calls only the public API. The ERP and the shop's receiver are the samples of
 //! `docs/clients`. Responses are lost on both sides of the service, and the service is killed once.
-//! The [`oracle`] then reads the receivers' own databases, and judges what the API says.
+//! The [`oracle`] then judges the API's issues by the receivers' own databases, and the [`clerk`]
+//! follows their advice.
 //!
 //! `SEQUENCES` sets how many are played, and `SEED` the first seed.
 
-mod oracle;
+mod facts;
 mod play;
 mod system;
+mod tasks;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -17,9 +19,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use order_service::issues::{Issue, IssueCode};
+
 use crate::generator::{Event, Method, Sequence, Setup, Step};
-use crate::option;
-use oracle::{Difference, ServiceView, Violation};
+use crate::oracle::{self, Difference, Violation};
+use crate::{clerk, option};
 use play::Play;
 use system::System;
 
@@ -42,15 +46,36 @@ fn play_and_judge(
     play.refund_excess();
     play.until_at_rest();
 
-    let view = play.service_view();
-    let receivers = play.receivers();
-    match oracle::judge(&play.known, &receivers, &view) {
-        Ok(()) => Ok(view.verdict),
+    play.learn_of_cancellation();
+    let verdict = play.verdict();
+
+    match judge_and_follow_advice(&mut play, sequence.setup) {
+        Ok(()) => Ok(verdict),
         Err(violation) => Err(format!(
-            "{violation:?}\n  {:?}\n  {receivers:?}\n  {view:?}",
-            play.known
+            "{violation:?}\n  {:?}\n  {:?}\n  clerk: {:?}\n  {:?}",
+            play.known,
+            play.receivers(),
+            play.clerks_work,
+            system.order_page(&play.order_id).open_issues(),
         )),
     }
+}
+
+fn judge_and_follow_advice(play: &mut Play<'_>, setup: Setup) -> Result<(), Violation> {
+    judge(play, &play.listed_issues())?;
+    if !setup.has_clerk {
+        return Ok(());
+    }
+
+    for _ in 0..clerk::MAX_ISSUES {
+        if !play.work_on_issue(setup.prefers_shop) {
+            break;
+        }
+    }
+
+    let receivers = play.receivers();
+    receivers.check_shipments(&play.order())?;
+    oracle::check_agreement(&receivers.facts(&play.known), &play.listed_issues())
 }
 
 #[test]
@@ -115,9 +140,11 @@ fn shop_and_sample_erp_agree_or_an_issue_says_so() {
     assert!(has_met_faults || sequences.len() < 20);
 }
 
-/// Judges a view of the service by what the receivers have now.
-fn judge(play: &Play<'_>, view: &ServiceView) -> Result<(), Violation> {
-    oracle::judge(&play.known, &play.receivers(), view)
+/// Judges these issues by what the receivers have now.
+fn judge(play: &Play<'_>, issues: &[Issue]) -> Result<(), Violation> {
+    let receivers = play.receivers();
+    receivers.check_shipments(&play.order())?;
+    oracle::check_issues(&receivers.facts(&play.known), issues)
 }
 
 /// Three mugs, which are paid by card.
@@ -137,8 +164,8 @@ fn the_oracle_finds_a_broken_receiver_and_planted_faults() {
     let mut play = Play::purchase(&system, 0, three_mugs());
     play.step(Step::plain(Event::ShipPiece(0)));
     play.until_at_rest();
-    let agrees = play.service_view();
-    assert_eq!(agrees.verdict, "agrees");
+    let agrees = play.listed_issues();
+    assert_eq!(play.verdict(), "agrees");
     assert_eq!(judge(&play, &agrees), Ok(()));
 
     // The ERP changes, and the service is judged by what it has said before.
@@ -161,7 +188,7 @@ fn the_oracle_finds_a_broken_receiver_and_planted_faults() {
         (
             "INSERT INTO money SELECT sale, kind, 'again', amount FROM money",
             "DELETE FROM money WHERE reference = 'again'",
-            Violation::Duplicate("payment"),
+            Violation::BookedTwice,
         ),
     ] {
         erp.execute(change);
@@ -172,10 +199,10 @@ fn the_oracle_finds_a_broken_receiver_and_planted_faults() {
     // An alarm that was right becomes false when the ERP is corrected.
     play.change_sale("UPDATE money SET amount = '39'");
     play.until_at_rest();
-    let differs = play.service_view();
+    let differs = play.listed_issues();
     assert_eq!(judge(&play, &differs), Ok(()));
     play.change_sale("UPDATE money SET amount = '40'");
-    let false_alarm = Violation::FalseAlarm("net_paid".to_owned());
+    let false_alarm = Violation::FalseAlarm(IssueCode::PaymentDiffers);
     assert_eq!(judge(&play, &differs), Err(false_alarm));
 
     // This receiver responds 200 to an amendment, and does not store the order.
@@ -184,9 +211,9 @@ fn the_oracle_finds_a_broken_receiver_and_planted_faults() {
     );
     play.step(Step::plain(Event::ChangeAddress));
     play.until_at_rest();
-    let view = play.service_view();
+    let issues = play.listed_issues();
     assert_eq!(
-        judge(&play, &view),
+        judge(&play, &issues),
         Err(Violation::Silence(Difference::Content))
     );
 }

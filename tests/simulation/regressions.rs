@@ -4,7 +4,7 @@ use connector::erp::bookkeeping::InvoiceWhen;
 use order_service::issues::IssueCode;
 
 use crate::generator::{
-    Accuracy, BookingFault, Direction, Discount, Dispute, EVERYTHING, ErpEdit, Event, Link,
+    Accuracy, BookingFault, Direction, Discount, Dispute, EVERYTHING, Erp, ErpEdit, Event, Link,
     ManualReturn, Method, Sequence, Setup, Step, Webhook,
 };
 use crate::play;
@@ -17,7 +17,7 @@ use Event::{
 const BY_CARD: Setup = Setup {
     method: Method::Card,
     ordered: [3, 2],
-    erp_amends: true,
+    erp: Erp::FollowsLedger,
     has_clerk: true,
     prefers_shop: false,
     invoice: None,
@@ -109,7 +109,7 @@ fn a_raised_order_that_is_paid_cancelled_reopened_and_raised_again_is_underpaid(
 fn a_raised_order_that_is_paid_cancelled_reopened_and_reduced_is_overpaid() {
     let setup = Setup {
         method: Method::CashOnDelivery,
-        erp_amends: false,
+        erp: Erp::FollowsMessages,
         ..BY_CARD
     };
     let steps = [
@@ -327,10 +327,10 @@ fn an_invoice_for_another_part_of_the_sale_does_not_replace_a_lost_one() {
 
 #[test]
 fn the_third_mug_ships_only_if_the_refund_was_for_a_broken_one() {
-    for erp_amends in [true, false] {
+    for erp in Erp::ALL {
         let setup = Setup {
             ordered: [3, 0],
-            erp_amends,
+            erp,
             invoice: Some(InvoiceWhen::Shipped),
             ..BY_CARD
         };
@@ -447,9 +447,9 @@ fn chargebacks_and_unreturned_refunds_are_set_off_by_their_sums() {
 
     for events in rows {
         let steps: Vec<Step> = events.iter().copied().map(Step::plain).collect();
-        for erp_amends in [true, false] {
+        for erp in Erp::ALL {
             let setup = Setup {
-                erp_amends,
+                erp,
                 invoice: Some(InvoiceWhen::Paid),
                 ..BY_CARD
             };
@@ -465,11 +465,8 @@ fn an_unpaid_order_that_is_reduced_below_a_late_refund_ends_with_empty_books() {
         with(Event::RefundAmount(30), Webhook::Lost),
         Step::plain(Edit(0, -1)),
     ];
-    for erp_amends in [true, false] {
-        let setup = Setup {
-            erp_amends,
-            ..BY_TRANSFER
-        };
+    for erp in Erp::ALL {
+        let setup = Setup { erp, ..BY_TRANSFER };
         assert_properties_hold(setup, &steps);
     }
 }
@@ -696,7 +693,7 @@ fn the_oracle_expects_no_figure_that_the_service_or_the_erp_cannot_know_yet() {
 
     // The total of an edit that waits for staff.
     let setup = Setup {
-        erp_amends: false,
+        erp: Erp::FollowsMessages,
         ..BY_CARD
     };
     let events = [
@@ -803,11 +800,11 @@ fn a_piece_does_not_ship_if_its_refund_was_booked_by_hand() {
         Step::plain(Reopen),
     ];
 
-    for erp_amends in [true, false] {
+    for erp in Erp::ALL {
         let setup = Setup {
             method: Method::CashOnDelivery,
             ordered: [3, 0],
-            erp_amends,
+            erp,
             ..BY_CARD
         };
         assert_properties_hold(setup, &steps);
@@ -834,7 +831,7 @@ fn a_second_dispute_is_reported_although_a_manual_refund_seems_to_leave_no_money
 fn the_erp_may_cancel_a_shipped_sale_that_is_fully_refunded_at_its_new_price() {
     let setup = Setup {
         ordered: [1, 1],
-        erp_amends: false,
+        erp: Erp::FollowsMessages,
         ..BY_CARD
     };
     let events = [
@@ -894,7 +891,7 @@ fn goods_wait_after_a_chargeback_although_a_refund_lowers_what_is_unpaid() {
 fn a_refund_booked_by_hand_after_a_chargeback_credits_no_more_than_the_sale() {
     let setup = Setup {
         ordered: [1, 1],
-        erp_amends: false,
+        erp: Erp::FollowsMessages,
         ..BY_CARD
     };
     let refund = Event::RefundByHand(EVERYTHING, ManualReturn::NotAtAll);

@@ -6,8 +6,16 @@ use std::ops::{Add, AddAssign, Neg, Sub};
 use ledger::tax::TaxByRate;
 use rust_decimal::Decimal;
 
-use crate::erp::whole;
-use crate::shop::RATES;
+use super::shop::RATES;
+
+pub fn whole(number: Decimal) -> i64 {
+    assert!(number.fract().is_zero(), "{number} is not whole");
+    i64::try_from(number).unwrap()
+}
+
+pub fn cents_of(euros: Decimal) -> i64 {
+    whole((euros * Decimal::ONE_HUNDRED).round())
+}
 
 /// Cents of tax at each of the [`RATES`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,7 +55,7 @@ impl Tax {
     }
 
     pub fn from_rates(tax: &TaxByRate) -> Tax {
-        Tax(RATES.map(|rate| whole((tax.at(rate.into()) * Decimal::ONE_HUNDRED).round())))
+        Tax(RATES.map(|rate| cents_of(tax.at(rate.into()))))
     }
 }
 

@@ -1,16 +1,19 @@
 //! The shop, the service and the ERP, and the unreliable ways between them.
 
+mod facts;
+mod tasks;
+
 use std::fmt;
 
 use connector::shop::Snapshot;
 use ledger::{CancelledBy, LedgerEvent};
 
-use crate::clerk::questions;
-use crate::erp::{ErpSale, Movement, whole};
+use crate::erp::{ErpSale, Movement};
 use crate::generator::{BookingFault, Dispute, Event, Setup, Step, Webhook};
 use crate::in_memory::{Bug, Service, read};
 use crate::shop::{Shop, Status};
 use crate::snapshot::{PAYMENT_NAME, name_of_payout, time};
+use crate::tax::whole;
 
 pub struct World {
     pub setup: Setup,
@@ -23,6 +26,11 @@ pub struct World {
     pub service: Service,
     /// `None` until the order is exported.
     pub sale: Option<ErpSale>,
+    has_operator_cancelled: bool,
+    /// The ticks of the manual refunds of which an operator has said how their money went back.
+    explained_refunds: Vec<i64>,
+    /// What the clerk has done, for the report of a failure.
+    clerks_work: Vec<String>,
     /// The sale as it was before each event, oldest first.
     backups: Vec<ErpSale>,
     tick: i64,
@@ -42,6 +50,9 @@ impl World {
             transfers: Vec::new(),
             unrecorded_chargeback: None,
             sale: None,
+            has_operator_cancelled: false,
+            explained_refunds: Vec::new(),
+            clerks_work: Vec::new(),
             backups: Vec::new(),
             tick: 0,
             late: Vec::new(),
@@ -70,13 +81,13 @@ impl World {
         match event {
             Event::CancelAtDesk => {
                 // The desk rejects the cancellation of an order that is cancelled already.
-                let _ = self.service.cancel(CancelledBy::Operator);
+                self.has_operator_cancelled |= self.service.cancel(CancelledBy::Operator).is_ok();
             }
             Event::Chargeback(at_most, dispute) => self.charge_back(at_most, dispute, step.webhook),
             Event::WinDispute => self.win_dispute(),
             Event::Answer => {
                 self.poll_shop();
-                questions::answer_all(self);
+                self.answer_questions();
             }
             _ => {}
         }
@@ -112,15 +123,8 @@ impl World {
         }
     }
 
-    /// All that the bank has ever taken back, also in disputes that were won.
-    pub fn sum_of_chargebacks(&self) -> i64 {
-        let transfers = self.transfers.iter();
-        let chargebacks = transfers.filter(|one| one.name.starts_with("reversal "));
-        chargebacks.map(|chargeback| -chargeback.amount).sum()
-    }
-
     /// Records the reversal at the desk, if there is one to record.
-    pub fn record_chargeback(&mut self) {
+    fn record_chargeback(&mut self) {
         let Some(chargeback) = self.unrecorded_chargeback.take() else {
             return;
         };
@@ -157,7 +161,7 @@ impl World {
 
     /// Collects money by bank transfer, or returns an `amount` below zero, and records that at the
     /// desk.
-    pub fn record_transfer(&mut self, amount: i64) {
+    fn record_transfer(&mut self, amount: i64) {
         let id = format!("desk {}", self.service.version);
         let body = format!(
             r#"{{"orderId":"1","amount":"{}","currency":"EUR","method":"transfer"}}"#,
@@ -190,7 +194,7 @@ impl World {
             Event::ShipPiece(product) => sale.ship_piece(product),
             Event::Return(product) => sale.returned[product] += sale.kept(product).min(1),
             Event::Invoice if !sale.is_stopped && !sale.is_cancelled => sale.invoice(),
-            _ if !self.setup.erp_amends => {}
+            _ if !self.setup.erp.shows_books() => {}
             Event::EditInErp(edit) => sale.edit(edit),
             Event::BookMoney(direction, link, accuracy) => {
                 sale.book_money(&movements, direction, link, accuracy);
@@ -209,7 +213,7 @@ impl World {
     }
 
     /// The money that the shop has received and paid out, as its bank statements show it.
-    pub fn movements(&self) -> Vec<Movement> {
+    fn movements(&self) -> Vec<Movement> {
         let mut movements = vec![Movement {
             name: PAYMENT_NAME.to_owned(),
             amount: self.shop.paid,
@@ -227,13 +231,13 @@ impl World {
     }
 
     /// Whether all of the sale's money is as the service has booked it, for refunds that still exist.
-    pub fn has_only_service_booked(&self, sale: &ErpSale) -> bool {
+    fn has_only_service_booked(&self, sale: &ErpSale) -> bool {
         let past = &sale.past;
         !past.have_staff_booked_money && !past.was_restored && self.shop.deleted_payouts == 0
     }
 
     /// Changes the shop's order, which sends a webhook.
-    pub fn in_shop(&mut self, webhook: Webhook, change: impl FnOnce(&mut Shop, i64)) {
+    fn in_shop(&mut self, webhook: Webhook, change: impl FnOnce(&mut Shop, i64)) {
         self.tick += 1;
         self.service.now = time(self.tick);
 
@@ -335,7 +339,7 @@ impl World {
         self.poll_shop();
         self.run_workers(BookingFault::None);
 
-        while questions::report_unasked_refunds(self) {
+        while self.report_unasked_refunds() {
             self.run_workers(BookingFault::None);
         }
 
@@ -362,6 +366,7 @@ impl fmt::Display for World {
             ledger.balance()
         )?;
 
+        writeln!(f, "  clerk: {:?}", self.clerks_work)?;
         for (issue, state) in &self.service.issues.0 {
             writeln!(f, "  {state} {}: {}", issue.code, issue.text())?;
         }

@@ -1,5 +1,6 @@
 //! The simulation's sequences, played through the whole service against a real Odoo that loses
-//! responses. An oracle reads the shop and Odoo's tables, before and after the books are closed.
+//! responses. The simulation's oracle reads the shop and Odoo's tables, before and after the books
+//! are closed, and the simulation's clerk follows the advice.
 //!
 //! `SEQUENCES` sets how many are played, and `SEED` the first seed. Those with the same bookkeeping
 //! options advance in lockstep, so that one poll serves many of them.
@@ -8,16 +9,31 @@
 //! event is skipped, with a line in the output. And the sequence does not choose which responses are
 //! lost: any write of the service can lose its own.
 
+#[path = "../../simulation/clerk/mod.rs"]
+#[expect(
+    dead_code,
+    reason = "some tasks follow events that are not played here"
+)]
 mod clerk;
+mod facts;
 #[path = "../../simulation/generator.rs"]
 #[expect(dead_code, reason = "a real Odoo is too slow for shrinking")]
 mod generator;
 mod money;
+#[path = "../../simulation/oracle/mod.rs"]
+#[expect(
+    dead_code,
+    reason = "some violations follow events that are not played here"
+)]
 mod oracle;
 mod play;
 mod sale;
 #[path = "../../simulation/shop.rs"]
 mod shop;
+mod tasks;
+#[path = "../../simulation/tax.rs"]
+#[expect(dead_code, reason = "Odoo computes its own tax")]
+mod tax;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -186,7 +202,7 @@ async fn judge_all(site: &Site<'_>, plays: &mut [Play<'_>]) {
             .iter_mut()
             .filter(|play| play.sequence.setup.has_clerk && !play.has_failed)
         {
-            has_worked |= clerk::follow_advice(play).await;
+            has_worked |= tasks::work_on_issue(play).await;
         }
         if !has_worked {
             break;

@@ -1,40 +1,36 @@
-//! An operator who answers the service's questions with what has really happened.
+//! Answers the service's questions with what has really happened.
 
-use ledger::LedgerEvent;
-use model::refund::ReturnedVia;
+use ledger::Ledger;
 use order_service::issues::{Answer, Issue, IssueCode};
 
-use crate::erp::whole;
-use crate::generator::ManualReturn;
-use crate::world::World;
+use super::super::generator::ManualReturn;
+use super::super::shop::Shop;
+use super::super::tax::whole;
 
-/// Answers the questions that are open now, unless an earlier answer ends them.
-pub fn answer_all(world: &mut World) {
-    let mut questions: Vec<Issue> = world.service.open_issues().into_iter().cloned().collect();
-    questions.retain(|issue| issue.code.is_question());
+/// The true answer. If the question asks to return money, that is done first, in the provider's
+/// dashboard if the clerk `prefers_shop`. `None` if the shop has deleted the question's refund.
+pub fn answer(
+    question: &Issue,
+    ledger: &Ledger,
+    shop: &mut Shop,
+    prefers_shop: bool,
+) -> Option<Answer> {
+    // The subject of every question begins with our id of its refund.
+    let refund_id = question.subject.split('/').next()?;
+    let name = ledger.refund(refund_id)?.name();
+    let mut refunds = shop.refunds.iter_mut();
+    let refund = refunds.find(|refund| refund.tick.to_string() == name);
 
-    for question in questions {
-        if world.service.open_issues().contains(&&question) {
-            answer(world, &question);
-        }
+    if question.code == IssueCode::RefundedGoodsUnclear {
+        let Some(broken) = refund.filter(|refund| refund.broken_piece.is_some()) else {
+            return Some(Answer::Unshipped);
+        };
+        broken.piece = None;
+        return Some(Answer::Shipped);
     }
-}
 
-pub fn answer(world: &mut World, question: &Issue) {
-    // The subject of every question begins with the id of its refund.
-    let refund_id = question.subject.split('/').next().unwrap();
-    let mut refunds = world.shop.refunds.iter_mut();
-    let Some(refund) = refunds.find(|refund| refund.tick.to_string() == refund_id) else {
-        return;
-    };
-
+    let refund = refund?;
     let answer = match (question.code, refund.by_hand) {
-        (IssueCode::RefundedGoodsUnclear, _) if refund.broken_piece.is_some() => {
-            refund.piece = None;
-            Answer::Shipped
-        }
-        (IssueCode::RefundedGoodsUnclear, _) => Answer::Unshipped,
-
         (IssueCode::RefundMayBeReversal, Some(ManualReturn::NotAtAll)) => Answer::SameMoney,
         (IssueCode::RefundMayBeReversal, _) => Answer::SeparateMoney,
 
@@ -45,7 +41,7 @@ pub fn answer(world: &mut World, question: &Issue) {
         // The operator returns the amount that the issue names, and says how.
         (IssueCode::RefundNotReturned, _) => {
             let amount = whole(question.params.amount.as_ref().unwrap().parse().unwrap());
-            let (how, answer) = if world.setup.prefers_shop {
+            let (how, answer) = if prefers_shop {
                 (ManualReturn::Dashboard, Answer::Dashboard)
             } else {
                 (ManualReturn::Bank, Answer::Bank)
@@ -55,45 +51,10 @@ pub fn answer(world: &mut World, question: &Issue) {
             refund.unreturned = 0;
             refund.by_hand = Some(how);
             refund.paid_out += amount;
-            world.shop.cash -= amount;
+            shop.cash -= amount;
             answer
         }
         (other, _) => unreachable!("{other} is no question"),
     };
-
-    world.service.answer(question, answer);
-}
-
-/// Tells the service of the refunds whose money has not gone back, and about which it has no reason
-/// to ask. Returns whether there was one.
-///
-/// The service asks only before it would book a payout. Where staff book the money, it is for them
-/// to say so.
-pub fn report_unasked_refunds(world: &mut World) -> bool {
-    let is_asked = world.sale.as_ref().is_some_and(|sale| {
-        let pays_out = world.setup.pays_out && sale.past.has_booked_payment;
-        pays_out && world.has_only_service_booked(sale)
-    });
-    if is_asked {
-        return false;
-    }
-
-    let mut has_reported = false;
-    for refund in world.shop.refunds.clone() {
-        let refund_id = refund.tick.to_string();
-        let service = &mut world.service;
-
-        let recorded = service.ledger.refund(&refund_id);
-        let is_unknown = recorded.is_some_and(|one| one.returned_via() == ReturnedVia::Unknown);
-        let mut open = service.open_issues().into_iter();
-        let has_question = open.any(|issue| issue.code.is_question() && issue.subject == refund_id);
-
-        if refund.unreturned > 0 && is_unknown && !has_question {
-            let event = LedgerEvent::RefundReturned(refund_id, ReturnedVia::NotAtAll);
-            service.apply(&event).unwrap();
-            has_reported = true;
-        }
-    }
-
-    has_reported
+    Some(answer)
 }

@@ -1,6 +1,7 @@
 //! Stands in for the connector: it turns messages and booking steps into the ERP's records, and
 //! reads those as a [`Sale`]. What to book is decided by the service's own `next_booking`.
 
+use connector::erp::DesiredState;
 use ledger::booking::Booking;
 use ledger::sale::{
     Dispatch, DocumentDetails, DocumentOrigin, DocumentStatus, ErpId, MoneyBooking, MoneyOrigin,
@@ -12,11 +13,11 @@ use model::order::Order;
 use rust_decimal::Decimal;
 
 use super::books::{Document, Id, Journal, Memo, MoneyEntry};
-use super::{Credit, ErpSale, whole};
+use super::{Credit, ErpSale};
 use crate::generator::{PRODUCTS, Product};
 use crate::shop::NAMES;
 use crate::snapshot::{PAYMENT_NAME, name_of_payout};
-use crate::tax::Tax;
+use crate::tax::{Tax, whole};
 
 /// The sale's only customer, and that customer's account.
 const CUSTOMER: &str = "customer";
@@ -79,6 +80,10 @@ impl ErpSale {
 
     /// Gives the sale the order's lines, address and credits.
     pub fn follow(&mut self, ledger: &Ledger) {
+        if self.follows_desired_state() {
+            return self.take_figures(&DesiredState::of(ledger), ledger.order());
+        }
+
         self.write_lines(ledger.order());
         self.credits = Credit::all(ledger);
         self.past.lost_change = 0;
@@ -217,7 +222,7 @@ impl ErpSale {
         self.past.is_invoiced_twice |= has_lost_invoice && draft.is_invoice_of_sale();
     }
 
-    fn write_lines(&mut self, order: &Order) {
+    pub(super) fn write_lines(&mut self, order: &Order) {
         let old_lines = (self.price, self.tax_of_lines_as_sent());
 
         for product in PRODUCTS {
@@ -239,7 +244,7 @@ impl ErpSale {
     }
 
     /// If less is to ship than before, the pieces that staff have dropped go first.
-    fn plan_delivery(&mut self) {
+    pub(super) fn plan_delivery(&mut self) {
         let to_ship = self.to_ship();
 
         for product in PRODUCTS {
@@ -328,6 +333,10 @@ impl ErpSale {
 impl ErpSale {
     /// What the connector reads. Without `has_books`, that is only what has left and come back.
     pub fn report(&self, has_books: bool) -> Sale {
+        if self.follows_desired_state() {
+            return self.reported_sale();
+        }
+
         let is_quotation = self.is_stopped && self.parcels.is_empty();
         let status = if self.is_cancelled {
             SaleStatus::Cancelled

@@ -39,6 +39,11 @@ impl ErpSale {
     pub fn cancel_by_staff(&mut self) {
         self.is_cancelled = true;
         self.books.delete_drafts();
+
+        if let Some(applied) = &mut self.applied {
+            applied.has_cancelled = false;
+            self.credit_excess();
+        }
     }
 
     /// Posts a credit note of this amount. For an amount below zero, takes that much credit back.
@@ -280,6 +285,8 @@ impl ErpSale {
     pub fn enter(&mut self, movement: &Movement, journal: Journal, link: Link) -> Id {
         let name = movement.name.clone();
         let memo = match link {
+            // A report lists money under its sale, and the money of staff without a reference.
+            _ if self.follows_desired_state() => Memo::Sale(None),
             Link::NamesMovement => Memo::Sale(Some(name.clone())),
             Link::NamesSale => Memo::Sale(None),
             Link::Matched | Link::Unnamed => Memo::Empty,
@@ -336,7 +343,11 @@ impl ErpSale {
 
     /// Enters a lost invoice again in place of any draft, without sending it.
     pub fn enter_lost_invoice(&mut self, total: i64) {
-        let tax = self.tax_of_lines_as_sent().share(total, self.price);
+        let tax = if self.price > 0 {
+            self.tax_of_lines_as_sent().share(total, self.price)
+        } else {
+            Tax::at_standard_rate(total)
+        };
         let books = &mut self.books;
         books
             .documents

@@ -1,21 +1,27 @@
 //! The service's side of the ERP: the relay, the bookkeeping and the poll.
 
-use books::bookkeeping::{self, BookkeepingProgress, RecordedRefund, RecordingTimes};
+use books::bookkeeping::{
+    self, BookkeepingPlan, BookkeepingProgress, RecordedRefund, RecordingTimes,
+};
 use books::checks::plan::{self, Action, SaleFacts};
 use books::differences;
-use connector::erp::MessageType;
 use connector::erp::bookkeeping::{BookkeepingRequest, InvoiceWhen};
 use connector::erp::mapping::Mappings;
+use connector::erp::{DesiredState, MessageType};
 use ledger::booking::{Booking, BookingOptions, NextBooking, next_booking};
 use ledger::comparison::{AttributedMoney, Comparison, CustomerOrder, attribute};
-use ledger::sale::Sale;
+use ledger::sale::{Sale, reversal_name};
 use ledger::{Ledger, LedgerEvent, StateEvent};
 use order_service::id::OrderId;
+use order_service::issues::IssueCode;
+use order_service::orders::decision;
+use order_service::outbox::State;
 use rust_decimal::Decimal;
 
-use super::{Bug, Message, Service};
-use crate::erp::{ErpSale, whole};
+use super::{Bug, Message, Money, Service};
+use crate::erp::ErpSale;
 use crate::generator::BookingFault;
+use crate::tax::whole;
 
 /// No order of the simulation needs this many bookings.
 const MAX_STEPS: usize = 100;
@@ -64,18 +70,11 @@ impl Service {
         sale: &mut ErpSale,
         lost_response: Option<usize>,
     ) -> bool {
-        let options = BookingOptions {
-            invoices: request.invoices,
-            is_invoice_due: self.bookkeeping.is_invoice_due(&self.ledger),
-            adds_rounding: false,
-            credit_notes: request.credit_notes.clone(),
-            payouts: request.payouts.clone(),
-            matches: true,
-            sends_documents: request.sends_documents,
-        };
+        let options = self.bookkeeping.options_of(request, &self.ledger);
 
         for number in 1..=MAX_STEPS {
-            let next = self.next_booking(&sale.report(true), &options);
+            let read = self.with_planted_blindness(sale.report(true));
+            let next = next_booking(&self.ledger, &read, &options);
             let NextBooking::Book(step) = next else {
                 return true;
             };
@@ -95,20 +94,14 @@ impl Service {
         panic!("the bookkeeping does not end: {sale:?}");
     }
 
-    fn next_booking(&self, sale: &Sale, options: &BookingOptions) -> NextBooking {
-        if self.bug != Some(Bug::PostsWrongTax) {
-            return next_booking(&self.ledger, sale, options);
+    /// The sale as the bookkeeping sees it. With [`Bug::PostsWrongTax`], that lacks all tax.
+    fn with_planted_blindness(&self, mut sale: Sale) -> Sale {
+        if self.bug == Some(Bug::PostsWrongTax) {
+            for document in sale.books.iter_mut().flat_map(|one| &mut one.documents) {
+                document.taxes = None;
+            }
         }
-
-        let mut without_tax = sale.clone();
-        for document in without_tax
-            .books
-            .iter_mut()
-            .flat_map(|one| &mut one.documents)
-        {
-            document.taxes = None;
-        }
-        next_booking(&self.ledger, &without_tax, options)
+        sale
     }
 
     /// Delivers the outbox. Refunds have a queue of their own, so other messages overtake them.
@@ -118,17 +111,58 @@ impl Service {
 
         for message in outbox {
             let sale = sale.get_or_insert_with(|| ErpSale::new(message.ledger.order()));
-            self.deliver(&message, sale);
+            if let Some(Money::Payment(payment)) = &message.money
+                && self.books_payments
+            {
+                sale.book_payment(&payment.name, whole(payment.amount));
+            }
+
+            if self.erp.follows_desired_state {
+                self.deliver_to_receiver(&message, sale);
+            } else {
+                self.deliver(&message, sale);
+            }
+
+            if message.kind.is_change() {
+                decision::on_amended(&mut self.issues, self.erp, message.kind);
+            }
         }
     }
 
-    fn deliver(&mut self, message: &Message, sale: &mut ErpSale) {
-        if let Some(payment) = &message.payment
-            && self.books_payments
-        {
-            sale.book_payment(&payment.name, whole(payment.amount));
+    /// Delivers a message to an ERP that knows nothing of the order but its messages.
+    fn deliver_to_receiver(&mut self, message: &Message, sale: &mut ErpSale) {
+        match &message.money {
+            Some(Money::Refund(entry)) => sale.book_refund(entry.name(), whole(entry.moved())),
+            Some(Money::WithdrawnRefund(id)) => sale.book_refund(id, 0),
+            Some(Money::Reversal(reversal)) => {
+                sale.book_reversal(&reversal_name(reversal), whole(reversal.amount));
+            }
+            Some(Money::Payment(_)) | None => {}
         }
 
+        if let Some(sequence) = message.sequence {
+            let planted = self.with_planted_credits(&message.ledger);
+            let ledger = planted.as_ref().unwrap_or(&message.ledger);
+            sale.receive_state(
+                message.kind,
+                sequence,
+                &DesiredState::of(ledger),
+                ledger.order(),
+            );
+        }
+
+        let outcome = match message.kind {
+            MessageType::OrderCreated => StateEvent::Exported,
+            MessageType::OrderCancelled if sale.parcels.is_empty() => StateEvent::CancelConfirmed,
+            MessageType::OrderCancelled => StateEvent::CancelDeclined,
+            _ => return,
+        };
+        self.is_exported = true;
+        self.apply(&LedgerEvent::State(outcome)).unwrap();
+    }
+
+    /// Delivers a message through a connector.
+    fn deliver(&mut self, message: &Message, sale: &mut ErpSale) {
         match message.kind {
             MessageType::OrderCreated => return self.deliver_export(message, sale),
             MessageType::OrderCancelled => return self.deliver_cancellation(sale),
@@ -139,9 +173,14 @@ impl Service {
             MessageType::PaymentReceived if !message.releases_hold => return,
             MessageType::PaymentReceived => sale.is_stopped = false,
             MessageType::RefundCreated if !self.erp.amends => {
-                let ledger = self.with_planted_credits(&message.ledger);
-                let ledger = ledger.as_ref().unwrap_or(&message.ledger);
-                sale.add_refund(ledger.refunds().last().unwrap());
+                let Some(Money::Refund(sent)) = &message.money else {
+                    unreachable!("the message has its refund");
+                };
+                let mut entry = sent.clone();
+                if self.bug == Some(Bug::CreditsRepayments) {
+                    entry.split.repaid = Decimal::ZERO;
+                }
+                sale.add_refund(&entry);
             }
             _ => {}
         }
@@ -265,10 +304,11 @@ impl Service {
             BookkeepingProgress::Waiting
         } else {
             let options = self.booking_options(sale, Some(&comparison));
-            let progress = self.queue_bookkeeping(sale, &comparison);
+            let progress = self.queue_bookkeeping(sale, &comparison, &options);
             progress.with_questions(&options, &self.ledger, &comparison)
         };
 
+        let known_loss = self.issues.open(IssueCode::ShipmentMissing).next().cloned();
         differences::review(
             &mut self.issues,
             &comparison,
@@ -277,30 +317,36 @@ impl Service {
             false,
             &progress,
         );
-        self.review();
+        self.plant_bugs_in_issues();
         self.comparison = Some(comparison);
+
+        // The warehouse is warned of a lost shipment by an amendment that changes nothing.
+        let is_loss_new = (self.issues.open(IssueCode::ShipmentMissing))
+            .any(|loss| known_loss.as_ref().is_none_or(|known| !known.is(loss)));
+        if is_loss_new && self.erp.amends && self.ledger.state().is_in_erp() {
+            self.enqueue(MessageType::OrderAmended);
+            self.version += 1;
+        }
     }
 
-    /// Queues a request if a step is missing, unless the same request was the last message.
-    fn queue_bookkeeping(&mut self, sale: &Sale, comparison: &Comparison) -> BookkeepingProgress {
-        let options = self.booking_options(sale, Some(comparison));
-        let step = match self.next_booking(sale, &options) {
-            NextBooking::Book(step) => step,
-            NextBooking::Stop(obstacles) => {
-                let issues = bookkeeping::issues(&obstacles, &self.ledger, sale);
-                return BookkeepingProgress::Done(issues);
+    fn queue_bookkeeping(
+        &mut self,
+        sale: &Sale,
+        comparison: &Comparison,
+        options: &BookingOptions,
+    ) -> BookkeepingProgress {
+        let sale = self.with_planted_blindness(sale.clone());
+        let last_request = self.last_request.as_ref();
+
+        match bookkeeping::plan(&self.ledger, &sale, comparison, options, last_request) {
+            BookkeepingPlan::Ask(request) => {
+                self.last_request = Some((request.clone(), State::Delivered));
+                self.open_request = Some(request);
+                BookkeepingProgress::Queued
             }
-            NextBooking::Done => return BookkeepingProgress::COMPLETE,
-        };
-
-        let request = bookkeeping::request(&options, &step, sale, comparison);
-        if self.last_request.as_ref() == Some(&request) {
-            let issue = bookkeeping::issue_of_missing_step(&step, &self.ledger, sale);
-            return BookkeepingProgress::Done(vec![issue]);
+            BookkeepingPlan::Stuck(issues) | BookkeepingPlan::Done(issues) => {
+                BookkeepingProgress::Done(issues)
+            }
         }
-
-        self.last_request = Some(request.clone());
-        self.open_request = Some(request);
-        BookkeepingProgress::Queued
     }
 }

@@ -4,10 +4,9 @@
 //! goods. That takes 6 off the mugs and 4 off the book. But if the order is edited too, the refund
 //! may be meant for either, and the truth is a range.
 
-use super::price_paid;
-use crate::erp::ErpSale;
-use crate::shop::Shop;
-use crate::tax::Tax;
+use super::super::shop::Shop;
+use super::super::tax::Tax;
+use super::facts::SaleFacts;
 
 /// Rounding explains no gap of more cents than this, however many documents there are.
 const CLEARLY_WRONG: i64 = 50;
@@ -16,40 +15,49 @@ const CLEARLY_WRONG: i64 = 50;
 const CLEARLY_RIGHT: i64 = 4;
 
 /// Whether the documents have a tax that no reading of the shop's refunds gives.
-pub fn differs(shop: &Shop, sale: &ErpSale) -> bool {
-    let Some((lowest, highest)) = range(shop, sale) else {
+pub fn differs(shop: &Shop, sale: &SaleFacts, price: i64) -> bool {
+    let (Some(booked), Some((lowest, highest))) = (booked(sale), range(shop, sale, price)) else {
         return false;
     };
 
-    let booked = sale.books.tax();
     let is_too_low = (lowest - booked).0.iter().any(|gap| *gap > CLEARLY_WRONG);
     let is_too_high = (booked - highest).0.iter().any(|gap| *gap > CLEARLY_WRONG);
     is_too_low || is_too_high
 }
 
 /// Whether the shop's tax is beyond doubt, and the documents have it.
-pub fn is_right(shop: &Shop, sale: &ErpSale) -> bool {
-    range(shop, sale).is_some_and(|(lowest, highest)| {
-        lowest == highest && sale.books.tax().is_near(lowest, CLEARLY_RIGHT)
-    })
+pub fn is_right(shop: &Shop, sale: &SaleFacts, price: i64) -> bool {
+    let (Some(booked), Some((lowest, highest))) = (booked(sale), range(shop, sale, price)) else {
+        return false;
+    };
+
+    lowest == highest && booked.is_near(lowest, CLEARLY_RIGHT)
 }
 
-/// The lowest and the highest tax that can be right at each rate. `None` unless the documents alone
-/// come to what the customer pays, because another difference comes first.
-fn range(shop: &Shop, sale: &ErpSale) -> Option<(Tax, Tax)> {
-    let net = sale.books.net();
+/// The tax of the documents, once all are made.
+fn booked(sale: &SaleFacts) -> Option<Tax> {
+    let books = sale.books.as_ref()?;
+    if books.has_more_to_invoice {
+        return None;
+    }
+    books.tax
+}
+
+/// The lowest and the highest tax that can be right at each rate. `None` unless the sale comes to
+/// the `price` that the customer pays, because another difference comes first.
+fn range(shop: &Shop, sale: &SaleFacts, price: i64) -> Option<(Tax, Tax)> {
     if sale.is_cancelled {
-        return (net == 0 && !shop.is_active()).then(Default::default);
+        return (sale.net == 0 && !shop.is_active()).then(Default::default);
     }
 
-    let is_all_invoiced = sale.to_invoice() == 0 && net == price_paid(shop);
-    if !is_all_invoiced || net != sale.net_as_sent() || !(0..=shop.total()).contains(&net) {
+    let is_edited = sale.net_as_sent.is_some_and(|sent| sent != sale.net);
+    if sale.net != 100 * price || is_edited || !(0..=shop.total()).contains(&price) {
         return None;
     }
 
     let sold = shop.prices_by_rate();
-    let credited = shop.total() - net;
-    if net == 0 {
+    let credited = shop.total() - price;
+    if price == 0 {
         return Some(Default::default());
     }
     if let Some(exact) = exact_tax(shop, credited) {

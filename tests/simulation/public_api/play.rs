@@ -2,13 +2,13 @@
 
 use chrono::{DateTime, SubsecRound, Utc};
 use model::body::Body;
+use order_service::issues::{Issue, IssueCode};
 use serde_json::{Value, json};
 use support::samples::SampleReceiver;
 
-use super::oracle::{Receivers, ServiceView, ShopKnowledge};
+use super::facts::{Receivers, ShopKnowledge};
 use super::system::{CHANNEL, Client, Command, System, wait_for};
 use crate::generator::{Accuracy, Direction, ErpEdit, Event, Product, Setup, Step, Webhook};
-use crate::oracle::price_paid;
 use crate::shop::{NAMES, Refund, Shop, Status};
 
 /// The amount of each mistake of staff. The shop has whole euros, so no mistake of staff can cancel
@@ -36,11 +36,13 @@ pub fn can_play(event: Event) -> bool {
 /// One order, from its purchase on.
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Play<'a> {
-    system: &'a System,
+    pub system: &'a System,
     seed: u64,
     reference: String,
-    order_id: String,
+    pub order_id: String,
     pub known: ShopKnowledge,
+    /// What the clerk has done, for the report of a failure.
+    pub clerks_work: Vec<String>,
     tick: i64,
     commands: usize,
     /// Whether the commands of this step are sent a second time.
@@ -55,7 +57,7 @@ pub struct Play<'a> {
     /// Whether the ERP has declined the shop's cancellation, and the shop has yet to take it back.
     has_declined_cancellation: bool,
     /// Whether the order may be cancelled without the shop knowing it yet.
-    may_be_cancelled_elsewhere: bool,
+    pub may_be_cancelled_elsewhere: bool,
     /// When staff last changed the sale.
     sale_changed_at: DateTime<Utc>,
 }
@@ -70,6 +72,7 @@ impl<'a> Play<'a> {
             reference: format!("{CHANNEL}/{seed}"),
             order_id: String::new(),
             known: ShopKnowledge::new(Shop::new(setup)),
+            clerks_work: Vec::new(),
             tick: 0,
             commands: 0,
             repeats_commands: false,
@@ -253,7 +256,8 @@ impl<'a> Play<'a> {
             return;
         }
 
-        let is_all_returned = price_paid(&self.known.shop) <= 0;
+        let shop = &self.known.shop;
+        let is_all_returned = shop.paid_at.is_none() || shop.cash <= 0;
         assert!(
             is_all_returned || self.may_be_cancelled_elsewhere,
             "{} is cancelled, although a part of it is not refunded",
@@ -283,6 +287,22 @@ impl<'a> Play<'a> {
         self.known.refunds += 1;
         self.refunds.push(text(&created["links"]["self"]));
         true
+    }
+
+    /// Collects money by bank transfer, or returns an `amount` below zero, and records that.
+    pub fn record_transfer(&mut self, amount: i64) {
+        self.tick += 1;
+        self.known.shop.cash += amount;
+        if amount > 0 {
+            assert!(self.pay(amount), "an issue has asked for it");
+            return;
+        }
+
+        let amount = (-amount).to_string();
+        let refund = json!({"orderId": self.order_id, "amount": amount, "currency": "EUR"});
+        self.post("/v1/refunds", &refund)
+            .expect("an issue has asked for it");
+        self.known.refunds += 1;
     }
 
     /// The bank takes a part of the payment back, once.
@@ -346,7 +366,7 @@ impl<'a> Play<'a> {
     }
 
     /// Reads what the shop's receiver has heard.
-    fn learn_of_cancellation(&mut self) {
+    pub fn learn_of_cancellation(&mut self) {
         let rows = format!(
             "orders WHERE reference = '{}' AND status = 'cancelled'",
             self.reference
@@ -418,7 +438,7 @@ impl Play<'_> {
     }
 
     /// Runs a command of the sample, which rejects what is not possible now.
-    fn staff(&mut self, arguments: &[&str]) {
+    pub fn staff(&mut self, arguments: &[&str]) {
         let output = self
             .system
             .staff(&[arguments, &[self.reference.as_str()]].concat());
@@ -532,7 +552,13 @@ impl Play<'_> {
 
     /// Sends a command under a new key. Returns `None` if the service rejects it, and panics if the
     /// shop can know of no reason for that.
-    fn send(&mut self, client: Client, method: &str, path: &str, body: &Value) -> Option<Value> {
+    pub fn send(
+        &mut self,
+        client: Client,
+        method: &str,
+        path: &str,
+        body: &Value,
+    ) -> Option<Value> {
         self.commands += 1;
         let command = Command {
             client,
@@ -608,28 +634,32 @@ impl Play<'_> {
         Some(last)
     }
 
-    /// What the API says about the order.
-    pub fn service_view(&mut self) -> ServiceView {
-        self.learn_of_cancellation();
-
-        let order = self.system.get(&self.path());
-        let check = self.system.get(&format!("{}/check", self.path()));
-        ServiceView::new(&order, &check, self.listed_issues())
+    /// The order as the API shows it.
+    pub fn order(&self) -> Value {
+        self.system.get(&self.path())
     }
 
-    /// The code of each of the order's listed issues.
-    fn listed_issues(&self) -> Vec<String> {
-        let mut codes = Vec::new();
+    /// The verdict of the order's last check.
+    pub fn verdict(&self) -> String {
+        text(&self.system.get(&format!("{}/check", self.path()))["verdict"])
+    }
+
+    /// The order's issues in the API's list, with nothing but their codes.
+    pub fn listed_issues(&self) -> Vec<Issue> {
+        let mut listed = Vec::new();
 
         let mut path = "/v1/issues?limit=100".to_owned();
         loop {
             let page = self.system.get(&path);
             let issues = page["issues"].as_array().expect("a list").iter();
             let of_order = issues.filter(|issue| issue["orderId"] == self.order_id);
-            codes.extend(of_order.map(|issue| text(&issue["code"])));
+            for issue in of_order {
+                let code = IssueCode::from_text(&text(&issue["code"]));
+                listed.push(Issue::new(code.expect("no message is a dead letter")));
+            }
 
             let Some(cursor) = page["nextCursor"].as_str() else {
-                return codes;
+                return listed;
             };
             path = format!("/v1/issues?limit=100&cursor={cursor}");
         }

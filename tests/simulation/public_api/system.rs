@@ -6,13 +6,18 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
+use order_service::db::Db;
 use serde_json::{Value, json};
 use support::database::{Database, Dialect};
 use support::http1;
 use support::lossy_proxy::{LossyProxy, NetworkFault};
 use support::ports::free_port;
 use support::process::{self, Process};
+use support::relay::relay_config;
 use support::samples::{SECRET, Sample, SampleReceiver};
+use support::world::TENANT;
+
+use crate::clerk::OrderPage;
 
 /// The shop's channel, and the name of its client.
 pub const CHANNEL: &str = "web";
@@ -89,7 +94,10 @@ impl System {
 
         let [shop_key, operator_key, erp_key] = [
             (CHANNEL, "orders:write,payments:write"),
-            ("operator", "orders:write,orders:read,operations:read"),
+            (
+                "operator",
+                "orders:write,orders:read,operations:read,operations:manage",
+            ),
             ("erp", "checks:write"),
         ]
         .map(|(client, scopes)| {
@@ -179,6 +187,13 @@ impl System {
         let (status, body) = final_response(self.address, &request, path);
         assert_eq!(status, 200, "{path}: {body}");
         body
+    }
+
+    /// What the desk would show of an order.
+    pub fn order_page(&self, order_id: &str) -> OrderPage {
+        let config = relay_config(&self.database, &[]);
+        let mut db = Db::open(&config.database).expect("it opens");
+        OrderPage::load(&mut db, TENANT, order_id)
     }
 
     /// Tells the service that a sale has changed, as an ERP does, past the proxy.

@@ -191,7 +191,12 @@ impl Sale<'_> {
 
     /// Books the payout that an issue asks for.
     pub fn pay_out_by_hand(&self, staff: &mut StaffMemory, payout: &Movement) {
-        self.enter(staff, payout, Link::NamesMovement, self.journal_of_staff());
+        let link = if payout.name.is_empty() {
+            Link::NamesSale
+        } else {
+            Link::NamesMovement
+        };
+        self.enter(staff, payout, link, self.journal_of_staff());
     }
 
     /// Books an amount with the sale's number that only corrects the sum.

@@ -4,16 +4,22 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use chrono::TimeDelta;
 use model::time::Timestamp;
+use order_service::db::Db;
+use order_service::issues::{Issue, IssueCode};
 use serde_json::{Value, json};
 
 use super::Site;
+use super::clerk::OrderPage;
 use super::generator::{ErpEdit, Event, Method, PRODUCTS, Product, Sequence, Step, Webhook};
 use super::money::{Movement, StaffMemory};
 use super::oracle::Violation;
+use super::oracle::facts::Facts;
 use super::sale::{self, Sale};
 use super::shop::{SHIPPING, Shop, Status};
 use crate::odoo::shop::{Article, add_refund, new_order, recalculate};
+use support::relay::relay_config;
 use support::woocommerce::CHANNEL;
+use support::world::TENANT;
 
 pub struct Play<'a> {
     pub site: &'a Site<'a>,
@@ -230,7 +236,7 @@ impl<'a> Play<'a> {
         };
 
         if catch_unwind(AssertUnwindSafe(|| work(&sale, &mut self.staff))).is_err() {
-            self.judge("in Odoo", |_| Err(Violation::StaffCannotWork));
+            self.judge("in Odoo", |_, _| Err(Violation::Panic));
         }
     }
 
@@ -367,9 +373,28 @@ impl<'a> Play<'a> {
             .collect()
     }
 
+    /// What the desk shows of the order.
+    pub fn order_page(&self) -> OrderPage {
+        let config = relay_config(self.site.world.database(), &[]);
+        let mut db = Db::open(&config.database).expect("it opens");
+        OrderPage::load(&mut db, TENANT, &self.order_id())
+    }
+
+    /// The open issues for the oracle. A dead letter counts as the issue that says the same. Any
+    /// other than that of a deleted refund excuses no difference.
+    fn issues_to_judge(&self) -> Vec<Issue> {
+        let code_of = |name: &String| match IssueCode::from_text(name) {
+            Some(code) => code,
+            None if name == "refund.withdrawn" => IssueCode::RefundDeleted,
+            None => IssueCode::InternalError,
+        };
+        let names = self.open_issues();
+        names.iter().map(code_of).map(Issue::new).collect()
+    }
+
     /// Prints the sequence's first violation, with both sides.
-    pub fn judge(&mut self, when: &str, check: fn(&Play<'_>) -> Result<(), Violation>) {
-        let Err(violation) = check(self) else {
+    pub fn judge(&mut self, when: &str, check: fn(&Facts, &[Issue]) -> Result<(), Violation>) {
+        let Err(violation) = check(&super::facts::of(self), &self.issues_to_judge()) else {
             return;
         };
         if self.has_failed {

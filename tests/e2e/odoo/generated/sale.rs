@@ -167,26 +167,19 @@ impl<'a> Sale<'a> {
         self.documents.iter().map(|document| document.total).sum()
     }
 
-    pub fn customer_has_goods(&self) -> bool {
-        self.lines.iter().any(|line| line.kept > 0)
-    }
-
-    /// Whether goods have left, and no more are going to.
-    pub fn is_delivered(&self) -> bool {
-        let has_shipped = self.lines.iter().any(|line| line.kept + line.returned > 0);
-        let has_open_goods = self.lines.iter().any(|line| line.open > 0);
-        self.is_confirmed() && has_shipped && !has_open_goods
-    }
-
     pub fn has_posted_invoice(&self) -> bool {
         let mut documents = self.documents.iter();
         documents.any(|document| document.total > 0 && !document.is_draft)
     }
 
-    /// Whether Odoo offers to invoice an amount, or has a draft.
-    pub fn has_unfinished_invoicing(&self) -> bool {
+    /// Whether Odoo offers to invoice or to credit an amount.
+    pub fn offers_invoice(&self) -> bool {
         let offered = self.lines.iter().map(|line| line.price * line.to_invoice);
-        offered.sum::<i64>() != 0 || self.documents.iter().any(|document| document.is_draft)
+        offered.sum::<i64>() != 0
+    }
+
+    pub fn has_draft(&self) -> bool {
+        self.documents.iter().any(|document| document.is_draft)
     }
 
     pub fn is_cancelled(&self) -> bool {
