@@ -78,9 +78,8 @@ pub(super) fn missing(
 enum Purpose<'a> {
     /// A refund that the service pays out, and our id of it.
     OurRefund(&'a RefundEntry, &'a str),
-    /// The refund with this id, which the service would pay out if it knew that the money has left
-    /// the payment provider.
-    UnconfirmedRefund(&'a str),
+    /// A refund whose money may not have gone back. It has our id if the service can ask about that.
+    UnconfirmedRefund(Option<&'a str>),
     /// Any other refund.
     RefundOfStaff,
     /// A chargeback.
@@ -91,12 +90,22 @@ enum Purpose<'a> {
 }
 
 impl<'a> Purpose<'a> {
-    fn of_refund(refund: &'a RefundEntry, money: &SaleMoney, refund_ids: &[String]) -> Self {
+    fn of_refund(
+        refund: &'a RefundEntry,
+        ledger: &Ledger,
+        money: &SaleMoney,
+        refund_ids: &[String],
+    ) -> Self {
+        // A refund that was booked by hand may only record a chargeback.
+        if refund.id.is_none() && !ledger.reversals().is_empty() {
+            return Purpose::UnconfirmedRefund(None);
+        }
+
         let Some(id) = refund.id.as_ref().filter(|id| refund_ids.contains(id)) else {
             return Purpose::RefundOfStaff;
         };
         if refund.returned_via() == ReturnedVia::Unknown {
-            return Purpose::UnconfirmedRefund(id);
+            return Purpose::UnconfirmedRefund(Some(id));
         }
 
         // A payout that staff have cancelled is not booked again.
@@ -162,7 +171,7 @@ impl<'a> OutgoingMoney<'a> {
             let newest_payout = money.posted().filter(|one| one.is_payout_of(refund)).last();
 
             if unpaid > Decimal::ZERO {
-                let purpose = Purpose::of_refund(refund, money, refund_ids);
+                let purpose = Purpose::of_refund(refund, ledger, money, refund_ids);
                 outgoing.unbooked.push((purpose, unpaid));
             } else if let Some(booking) = newest_payout
                 && unpaid < Decimal::ZERO
@@ -226,7 +235,7 @@ impl<'a> OutgoingMoney<'a> {
         self.unbooked
             .iter()
             .filter_map(|(purpose, amount)| match *purpose {
-                Purpose::UnconfirmedRefund(id) => Some(Obstacle::ReturnUnknown {
+                Purpose::UnconfirmedRefund(Some(id)) => Some(Obstacle::ReturnUnknown {
                     refund_id: id.to_owned(),
                     amount: *amount,
                 }),
@@ -243,7 +252,7 @@ impl<'a> OutgoingMoney<'a> {
         let mut to_correct = Decimal::ZERO;
         for (purpose, amount) in &self.unbooked {
             match purpose {
-                // Nobody is to book that money before the question about it is answered.
+                // Nobody is asked to book money that may never have left.
                 Purpose::UnconfirmedRefund(_) => {}
                 Purpose::Correction => to_correct += amount,
                 _ => gone_back += amount,
