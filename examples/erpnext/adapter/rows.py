@@ -18,22 +18,26 @@ def wanted_rows(site, order, desired):
     if order["currency"] != site.currency:
         raise Rejected(f"The order is in {order['currency']}. The adapter supports only {site.currency}.")
 
-    quantities = {line["lineId"]: Decimal(line["qty"]) for line in desired["lines"] if "lineId" in line}
+    quantities = {line["lineId"]: line["qty"] for line in desired["lines"] if "lineId" in line}
+    # Lines without an id have the same sequence as in the order.
+    quantities_without_id = (line["qty"] for line in desired["lines"] if "lineId" not in line)
     rows = []
 
     for position, line in enumerate(order["items"], start=1):
+        qty = Decimal(line["qty"])
+        if line["kind"] == "product":
+            qty = Decimal(quantities.get(line["lineId"], 0) if "lineId" in line else next(quantities_without_id))
+
+        # This comes before the price, which a line that only repeats its parent need not have.
+        if not qty:
+            continue
+
         tax_rate = tax_rate_of(site, order, line, position)
         price = gross_total_of(order, line, position, tax_rate) / Decimal(line["qty"])
 
-        # A refund names its lines by their ids, so only a line with an id can differ from the order.
-        qty = Decimal(line["qty"])
-        if line["kind"] == "product" and "lineId" in line:
-            qty = quantities.get(line["lineId"], 0)
-
-        if qty:
-            key = f"id:{line['lineId']}" if "lineId" in line else f"position:{position}"
-            row = priced_row(site, item_code_of(site, line, position), qty, price, tax_rate)
-            rows.append({**row, "order_service_line": key})
+        key = f"id:{line['lineId']}" if "lineId" in line else f"position:{position}"
+        row = priced_row(site, item_code_of(site, line, position), qty, price, tax_rate)
+        rows.append({**row, "order_service_line": key})
     return rows
 
 

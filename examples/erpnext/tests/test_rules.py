@@ -15,8 +15,10 @@ from adapter.erpnext import ErpNext, over_http
 from adapter.errors import Unfinished
 from adapter.memory import Memory
 from adapter.receiver import Receiver
+from adapter.rows import wanted_rows
 
 from .recording import SETTINGS, checked_site, read_lines
+from .shop import BOOK, MUGS, SHIPPING
 
 
 class Rules(unittest.TestCase):
@@ -67,6 +69,18 @@ class Rules(unittest.TestCase):
                 listener.shutdown()
 
         self.assertEqual(paths, ["/api/resource/Payment%20Entry", "/v1/checks"])
+
+    def test_a_line_that_repeats_its_parent_gets_no_row(self):
+        child = {"parentLineId": "1", "kind": "product", "sku": "MUG", "qty": "3", "unit": "C62"}
+
+        for line_id, price in [({"lineId": "9"}, {"total": "0"}), ({}, {"total": "0"}), ({"lineId": "9"}, {})]:
+            items = [MUGS, SHIPPING, {**child, **line_id, **price}, BOOK]
+            order = {"currency": "EUR", "pricesIncludeTax": True, "items": items}
+            lines = [{"lineId": "1", "qty": "3"}, {**line_id, "qty": "0"}, {"lineId": "2", "qty": "1"}]
+
+            rows = wanted_rows(checked_site(), order, {"lines": lines})
+            found = [(row["item_code"], row["qty"]) for row in rows]
+            self.assertEqual(found, [("MUG", 3), ("SHIPPING", 1), ("BOOK", 1)], items[2])
 
     def test_a_credit_is_divided_by_its_taxes(self):
         for credit, taxes, expected in [
