@@ -137,6 +137,7 @@ on_either_database! {
         let mut sent = order(100, changes, json!({"name": "Salt &amp; <b>Pepper</b>", "meta_data": {"4": choice}}));
         sent["billing"]["phone"] = json!("0".repeat(84));
         sent["billing"]["country"] = json!("ZZ");
+        sent["shipping"] = json!({"phone": "+421 900"});
         let mut part = sent["line_items"][0].clone();
         replace(&mut part, json!({"id": 7, "bundled_by": 1, "total": "0.00", "taxes": [], "total_tax": "0.00"}));
         sent["line_items"].as_array_mut().expect("lines").push(part);
@@ -146,7 +147,8 @@ on_either_database! {
         assert_eq!(taken[0]["items"][1]["parentLineId"], "1");
         assert_eq!(taken[0]["customer"]["business"]["vatNumber"], "SK1234567890");
         assert_eq!(taken[0]["customer"]["phone"], format!("{}…", "0".repeat(63)));
-        let whole = json!({"customer.phone": "0".repeat(84), "note": note, "billingAddress.country": "ZZ"});
+        let whole = json!({"customer.phone": "0".repeat(84), "note": note, "billingAddress.country": "ZZ", "shippingPhone": "+421 900"});
+        assert!(taken[0]["shippingAddress"].is_null(), "a number alone is no address");
         assert_eq!(taken[0]["extensions"]["shop"], whole);
         let firm = json!({
             "name": "Skúšobná firma, s.r.o. & syn", "registrationNumber": "12345678", "taxNumber": "2020202020", "vatNumber": "SK2020202020",

@@ -86,14 +86,19 @@ pub(super) fn body(shop: &Json, channel: &str, settings: &Settings) -> Result<Va
         "note": text(shop, "customer_note"),
     });
 
+    let mut extensions = Map::new();
+
     // The billing phone is the customer's, which applies to every address without its own.
     let shipping_phone = text(shipping, "phone");
-    let has_own_phone = shipping_phone.is_some() && shipping_phone != text(billing, "phone");
-    if has_own_phone && body["shippingAddress"].is_object() {
-        body["shippingAddress"]["phone"] = json!(shipping_phone);
+    if shipping_phone.is_some() && shipping_phone != text(billing, "phone") {
+        if body["shippingAddress"].is_object() {
+            body["shippingAddress"]["phone"] = json!(shipping_phone);
+        } else {
+            // A number alone must not become the address to which the ERP ships.
+            extensions.insert("shippingPhone".to_owned(), json!(shipping_phone));
+        }
     }
 
-    let mut extensions = Map::new();
     if let Some(buyers) = number(&settings.buyer_order_number, BUYER_NUMBER) {
         extensions.insert("buyerOrderNumber".to_owned(), buyers.into());
     }
