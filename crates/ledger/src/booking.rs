@@ -46,6 +46,9 @@ pub struct BookingOptions {
     pub matches: bool,
     /// Whether the service has the ERP send the documents that the service has posted.
     pub sends_documents: bool,
+    /// The day by which to judge whether an invoice's mail has waited too long. No step depends on
+    /// it, so a connector leaves it out.
+    pub today: Option<NaiveDate>,
 }
 
 /// What is to happen next in an order's books.
@@ -178,6 +181,18 @@ pub enum Obstacle {
         /// The document's number.
         number: String,
     },
+    /// An invoice has not been sent for a long time, because the ERP still lacks its payment, and
+    /// would ask the customer for money that is paid or that the carrier collects.
+    PaymentNotBooked {
+        /// The invoice's number.
+        number: String,
+    },
+    /// Credit notes have taken an unsent invoice back in full, and the ERP's mail would still ask
+    /// for payment.
+    CreditedBeforeSent {
+        /// The invoice's number.
+        number: String,
+    },
     /// The service has paid a refund out of the payment's journal, and somebody has since said that
     /// its money went back by bank.
     PaidOutInWrongJournal {
@@ -228,7 +243,7 @@ pub fn next_booking(ledger: &Ledger, sale: &Sale, options: &BookingOptions) -> N
     if options.sends_documents
         && let Some(books) = &sale.books
     {
-        for missing in mails::missing(books) {
+        for missing in mails::missing(ledger, books, options.today) {
             match missing {
                 Ok(document) => return NextBooking::Book(Booking::Send { document }),
                 Err(obstacle) => obstacles.push(obstacle),

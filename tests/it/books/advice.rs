@@ -215,6 +215,12 @@ fn bookkeeping_issues() -> Vec<Issue> {
         Obstacle::OnlyPrinted {
             number: "INV/1".to_owned(),
         },
+        Obstacle::PaymentNotBooked {
+            number: "INV/1".to_owned(),
+        },
+        Obstacle::CreditedBeforeSent {
+            number: "INV/1".to_owned(),
+        },
         Obstacle::MailFailed {
             number: "INV/1".to_owned(),
         },

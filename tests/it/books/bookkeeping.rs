@@ -528,6 +528,14 @@ on_either_database! {
         assert_eq!(order.check(&with_mail(order.sale(), MailStatus::Failed)), "agrees invoice_not_sent");
         order.assert_issue_says(&["INV/1", "failed or bounced"]);
         assert_eq!(order.check(&with_mail(order.sale(), MailStatus::Sent)), "agrees");
+
+        // The order is paid, so an open invoice waits. Staff hear of that only once it is old.
+        let mut open = with_mail(order.sale(), MailStatus::AsksForPayment { open: 10.into() });
+        books(&mut open).documents[0].day = "2999-01-01".parse().ok();
+        assert_eq!(order.check(&open), "agrees");
+        books(&mut open).documents[0].day = "2000-01-01".parse().ok();
+        assert_eq!(order.check(&open), "agrees invoice_not_sent");
+        order.assert_issue_says(&["INV/1", "does not show that invoice as paid"]);
         assert!(order.messages(BOOKKEEPING).is_empty());
 
         // The ERP rejects the mail, while the payout of a refund waits for an answer.

@@ -95,6 +95,15 @@ impl Mail {
             .replace("\r\n", "\n")
     }
 
+    /// The HTML part of a mail with several parts, decoded.
+    pub fn html(&self) -> String {
+        let mail = self.parsed();
+        let html = mail.parts().find(|part| part.ctype.mimetype == "text/html");
+        html.expect("the mail has an HTML part")
+            .get_body()
+            .expect("a body that can be decoded")
+    }
+
     fn parsed(&self) -> ParsedMail<'_> {
         parse_mail(self.raw.as_bytes()).expect("a mail of RFC 5322")
     }

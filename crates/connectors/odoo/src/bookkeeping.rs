@@ -56,7 +56,7 @@ pub(crate) async fn book(session: &Session<'_>, message: &Outgoing) -> Result<Re
         match steps::execute(session, message, &ledger, &sale, &step).await {
             Ok(is_period_closed) => {
                 is_in_closed_period |= is_period_closed;
-                catch_up(&step, &mut books, &mut sale).await?;
+                catch_up(&step, &options, &mut books, &mut sale).await?;
 
                 // If one rounding line has not helped, a second one would not.
                 options.adds_rounding &= !matches!(step, Booking::AddRounding { .. });
@@ -144,6 +144,7 @@ async fn check_may_book(session: &Session<'_>) -> Result<(), Failure> {
 /// Brings `sale` up to date after a step, with as few requests as that step allows.
 async fn catch_up(
     step: &Booking,
+    options: &BookingOptions,
     books: &mut OpenBooks<'_>,
     sale: &mut OdooSale,
 ) -> Result<(), Failure> {
@@ -165,19 +166,30 @@ async fn catch_up(
         // Only mails follow matching, so only the items of another account can be left to match.
         Booking::Match(matched) => {
             forget_open_items(sale, matched);
+
+            // An invoice that is paid now may be sent.
+            if options.sends_documents {
+                refresh_only_documents(books, sale).await?;
+            }
             return Ok(());
         }
-        // The money is not read again, so what is known of it has to stay.
-        Booking::Send { .. } => {
-            books.refresh_documents().await?;
-            let money = sale.sale.money.take();
-            *sale = books.sale();
-            sale.sale.money = money;
-            return Ok(());
-        }
+        Booking::Send { .. } => return refresh_only_documents(books, sale).await,
     }
 
     *sale = books.sale();
+    Ok(())
+}
+
+/// The money is not read again, so what is known of it has to stay.
+async fn refresh_only_documents(
+    books: &mut OpenBooks<'_>,
+    sale: &mut OdooSale,
+) -> Result<(), Failure> {
+    books.refresh_documents().await?;
+
+    let money = sale.sale.money.take();
+    *sale = books.sale();
+    sale.sale.money = money;
     Ok(())
 }
 

@@ -176,6 +176,7 @@ pub fn options(
         payouts,
         // The sale itself says which documents the service has posted since this was switched on.
         sends_documents: bookkeeping.send_invoices,
+        today: None,
     }
 }
 
@@ -261,7 +262,9 @@ pub fn issues(obstacles: &[Obstacle], ledger: &Ledger, sale: &Sale) -> Vec<Issue
             }
             Obstacle::NoEmailAddress { number }
             | Obstacle::OnlyPrinted { number }
-            | Obstacle::MailFailed { number } => {
+            | Obstacle::MailFailed { number }
+            | Obstacle::PaymentNotBooked { number }
+            | Obstacle::CreditedBeforeSent { number } => {
                 unsent_numbers.push(number.as_str());
                 if !about_mails.contains(&advice) {
                     about_mails.push(advice);
@@ -341,6 +344,16 @@ fn advice(obstacle: &Obstacle, ledger: &Ledger, sale: &Sale) -> String {
         Obstacle::MailFailed { .. } => {
             "The ERP's mail has failed or bounced, and the document's log there says why. Send it \
              again in the ERP, and choose Check again."
+        }
+        Obstacle::PaymentNotBooked { .. } => {
+            "The ERP does not show that invoice as paid, so its mail would ask for money that the \
+             customer is not to transfer. Once the money is on your statement, book it in the ERP \
+             and match it with the invoice. The service then sends the invoice."
+        }
+        Obstacle::CreditedBeforeSent { .. } => {
+            "That invoice is credited in full, but the ERP's mail would still ask for payment. If \
+             the customer needs it and its credit notes, send the invoice in the ERP without that \
+             request. Otherwise choose Done."
         }
         Obstacle::PossiblyPaidOut {
             amount, bookings, ..

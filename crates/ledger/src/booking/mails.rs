@@ -3,21 +3,58 @@
 //! A mail cannot be taken back. So the service has a document sent only if nobody has sent it yet,
 //! and leaves a mail that has failed to staff: a mail server may have taken it all the same. So it
 //! does with a document that staff have printed, and may have handed over.
+//!
+//! A customer has transferred 36, and the goods ship before the accountant books the bank's
+//! statement. The ERP has an open invoice, whose mail and PDF would ask for those 36 again. So an
+//! open invoice is sent only if the customer really has to pay it. Any other is *withheld* until the
+//! ERP shows it as paid.
+
+use chrono::NaiveDate;
+use model::order::Order;
+use rust_decimal::Decimal;
 
 use super::Obstacle;
-use crate::sale::{ErpId, MailStatus, SaleBooks};
+use crate::ledger::{DocumentKind, Ledger};
+use crate::sale::{ErpId, MailStatus, SaleBooks, SaleDocument};
+use crate::tolerance;
+
+/// Staff are told of an invoice that is withheld for this many days. By then a bank's statement or
+/// a carrier's remittance is usually booked.
+const DAYS_TO_BOOK_PAYMENT: i64 = 14;
 
 /// The posted documents that the service is to send, and that the customer does not have, oldest
-/// first. Each is the id of a document to send now, or the reason why it is left to staff.
-pub(super) fn missing(books: &SaleBooks) -> Vec<Result<ErpId, Obstacle>> {
-    let mut missing = Vec::new();
+/// first. Each is the id of a document to send now, or the reason why it is left to staff. A
+/// document that only waits for the booking of a payment is not listed.
+pub(super) fn missing(
+    ledger: &Ledger,
+    books: &SaleBooks,
+    today: Option<NaiveDate>,
+) -> Vec<Result<ErpId, Obstacle>> {
+    let posted = || books.documents.iter().filter(|one| one.is_posted());
+    let invoices = || posted().filter(|one| one.kind == DocumentKind::Invoice);
 
-    for document in books.documents.iter().filter(|one| one.is_posted()) {
+    let asked: Decimal = invoices().filter_map(amount_asked).sum();
+    let is_owed = is_for_customer_to_pay(asked, ledger);
+    let is_withheld = |invoice: &SaleDocument| {
+        amount_asked(invoice).is_some_and(|open| open.is_zero() || !is_owed)
+    };
+
+    // A credit note means nothing to a customer who has no invoice.
+    let awaits_invoice = invoices().next().is_some() && invoices().all(is_withheld);
+
+    let mut missing = Vec::new();
+    for document in posted() {
         let number = document.number.clone().unwrap_or_default();
 
         match document.mail {
             None | Some(MailStatus::Sent) => {}
-            Some(MailStatus::Unsent) => missing.push(Ok(document.id.clone())),
+            Some(MailStatus::Unsent) if awaits_invoice => {}
+            Some(MailStatus::AsksForPayment { .. }) if is_withheld(document) => {
+                missing.extend(obstacle_of_withheld(document, today).map(Err));
+            }
+            Some(MailStatus::Unsent | MailStatus::AsksForPayment { .. }) => {
+                missing.push(Ok(document.id.clone()));
+            }
             Some(MailStatus::NoAddress) => missing.push(Err(Obstacle::NoEmailAddress { number })),
             Some(MailStatus::OnlyPrinted) => missing.push(Err(Obstacle::OnlyPrinted { number })),
             Some(MailStatus::Failed) => missing.push(Err(Obstacle::MailFailed { number })),
@@ -25,4 +62,53 @@ pub(super) fn missing(books: &SaleBooks) -> Vec<Result<ErpId, Obstacle>> {
     }
 
     missing
+}
+
+/// What is open of an unsent invoice. `None` if its mail would ask for no payment.
+fn amount_asked(invoice: &SaleDocument) -> Option<Decimal> {
+    match invoice.mail? {
+        MailStatus::AsksForPayment { open } => Some(open),
+        _ => None,
+    }
+}
+
+/// Whether the customer owes this amount, and is to pay it on receiving an invoice.
+fn is_for_customer_to_pay(amount: Decimal, ledger: &Ledger) -> bool {
+    let balance = ledger.balance();
+    if balance.is_cancelled || is_cash_on_delivery(ledger.order()) {
+        return false;
+    }
+
+    // Without a total, any payment counts as the whole.
+    let Some(unpaid) = balance.unpaid() else {
+        return !balance.is_paid();
+    };
+
+    let tolerance = tolerance::booking(ledger.order().minor_unit());
+    !unpaid.is_zero() && amount <= unpaid + tolerance
+}
+
+/// Whether the carrier collects the money: the method is `cod`, or has that word, as in `dhl_cod`.
+fn is_cash_on_delivery(order: &Order) -> bool {
+    let payment = order.payment.as_ref();
+    let Some(method) = payment.and_then(|payment| payment.method.as_deref()) else {
+        return false;
+    };
+
+    method
+        .split(|letter: char| !letter.is_alphanumeric())
+        .any(|word| word.eq_ignore_ascii_case("cod"))
+}
+
+/// Why staff have to know of a withheld invoice. `None` while its payment may simply come later.
+fn obstacle_of_withheld(invoice: &SaleDocument, today: Option<NaiveDate>) -> Option<Obstacle> {
+    let number = invoice.number.clone().unwrap_or_default();
+
+    // No payment is ever going to be matched with an invoice of which nothing is open.
+    if amount_asked(invoice)?.is_zero() {
+        return Some(Obstacle::CreditedBeforeSent { number });
+    }
+
+    let days = (today? - invoice.day?).num_days();
+    (days >= DAYS_TO_BOOK_PAYMENT).then_some(Obstacle::PaymentNotBooked { number })
 }

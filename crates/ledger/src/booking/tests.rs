@@ -1,6 +1,7 @@
 //! Tables of an order's events, the [facts of its sale](crate::sale::notation), and what is booked.
 
 use super::*;
+use crate::ledger::tests::{order, parse};
 use crate::sale::notation::{decimal, id, play, sale};
 
 /// The service books everything, and the invoice is due.
@@ -15,6 +16,7 @@ fn everything(ledger: &Ledger) -> BookingOptions {
         payouts: refund_ids.collect(),
         matches: true,
         sends_documents: true,
+        today: NaiveDate::from_ymd_opt(2027, 1, 15),
     }
 }
 
@@ -86,7 +88,8 @@ fn book(step: &Booking, facts: &mut Vec<String>) -> String {
         Booking::Send { document } => {
             let fact = facts.iter_mut().find(|fact| fact.starts_with(&document.0));
             let fact = fact.expect("the sale has the document");
-            *fact = fact.replace("mail=unsent", "mail=sent");
+            let (before_mail, _) = fact.split_once("mail=").expect("the mail is stated last");
+            *fact = format!("{before_mail}mail=sent");
             format!("send {}", document.0)
         }
         Booking::ApplySettings { .. } => panic!("the notation has no settings"),
@@ -113,6 +116,8 @@ fn describe(obstacle: &Obstacle) -> String {
         Obstacle::NoEmailAddress { number } => format!("no address for {number}"),
         Obstacle::OnlyPrinted { number } => format!("{number} only printed"),
         Obstacle::MailFailed { number } => format!("mail of {number} failed"),
+        Obstacle::PaymentNotBooked { number } => format!("{number} waits too long"),
+        Obstacle::CreditedBeforeSent { number } => format!("{number} is credited"),
         Obstacle::PaidOutInWrongJournal { amount, .. } => format!("take {amount} back"),
         Obstacle::Unproven {
             kind,
@@ -147,6 +152,52 @@ fn our_posted_documents_are_sent_once_and_a_mail_holds_up_no_booking() {
         (REFUNDED, "payment 100, invoice 100 mail=nowhere, credit 30 draft mail=nowhere", "post credit 30, 30 from card to anna, no address for I1, no address for C1"),
         (REFUNDED, "payment 100, invoice 100, credit 30 mail=unsent, unassigned -30", "send credit 30, 30 may be U-30"),
     ]);
+}
+
+#[test]
+fn a_mail_asks_only_for_money_that_the_customer_has_to_pay() {
+    const PAID: &str = "pay 100, ship 8";
+    const REFUNDED: &str = "pay 100, ship 8, refund 30";
+    #[rustfmt::skip]
+    check(only_documents, &[
+        // The customer buys on account, or has paid only a part.
+        ("ship 8", "invoice 100 mail=100", "send invoice 100"),
+        ("pay 60, ship 8", "payment 60, invoice 100 mail=40", "send invoice 100"),
+        ("ship 8, refund 30", "invoice 100 mail=70, credit 30 mail=unsent", "send invoice 100, send credit 30"),
+
+        // The shop has money that the ERP lacks.
+        (PAID, "invoice 100 mail=100", ""),
+        (PAID, "payment 99.99, invoice 100 mail=0.01", ""),
+        ("pay 60, ship 8", "invoice 100 mail=100", ""),
+        (PAID, "invoice 100 day=2027-01-02 mail=100", ""),
+        (PAID, "invoice 100 day=2027-01-01 mail=100", "I1 waits too long"),
+
+        // A credit note follows its invoice.
+        (REFUNDED, "invoice 100 mail=70, credit 30 mail=unsent", ""),
+        ("pay 100, ship 8, refund 100", "invoice 100 mail=0, credit 100 mail=unsent", "I1 is credited"),
+        ("pay 100, ship 8, refund 100", "invoice 100 mail=sent, credit 100 mail=unsent", "send credit 100"),
+
+        ("cancel", "invoice 100 mail=100", ""),
+    ]);
+}
+
+#[test]
+fn a_mail_does_not_ask_for_what_the_carrier_collects() {
+    for (method, mail, expected) in [
+        ("cod", "100", ""),
+        ("DHL_COD", "100", ""),
+        ("cod", "unsent", "send invoice 100"),
+        ("qr_code", "100", "send invoice 100"),
+        ("bacs", "100", "send invoice 100"),
+    ] {
+        let mut order = order(8, 1);
+        order.payment = Some(parse(&format!(r#"{{"method":"{method}"}}"#)));
+        let ledger = Ledger::new(order);
+
+        let facts = format!("invoice 100 mail={mail}");
+        let story = book_all(&ledger, &facts, &only_documents(&ledger));
+        assert_eq!(story, expected, "{method}");
+    }
 }
 
 #[test]

@@ -84,8 +84,14 @@ pub struct SaleDocument {
 /// Where the mail stands with which an ERP sends a document to the customer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MailStatus {
-    /// Nobody has sent the document yet.
+    /// Nobody has sent the document yet, and its mail would ask for no payment.
     Unsent,
+    /// Nobody has sent the invoice yet. The ERP does not show it as paid, so its mail would ask the
+    /// customer to pay.
+    AsksForPayment {
+        /// What is open of the invoice. Zero if credit notes alone have settled it.
+        open: Decimal,
+    },
     /// Nobody has sent the document yet, and its addressee has no valid e-mail address.
     NoAddress,
     /// The ERP marks the document as sent, and has written no mail to its addressee. Staff have

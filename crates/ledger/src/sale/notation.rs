@@ -25,7 +25,8 @@
 //! `matched`. Money and documents can be a `draft` or `cancelled`, and documents can be `reset`.
 //! An empty `in=` is no journal.
 //! A document states its taxes only with `tax=`. It is the service's to send only with `mail=`,
-//! which is `unsent`, `nowhere`, `printed`, `sent` or `failed`.
+//! which is `unsent`, `nowhere`, `printed`, `sent` or `failed`, or else the open amount for which
+//! the mail would ask.
 
 use rust_decimal::Decimal;
 
@@ -61,7 +62,9 @@ fn mail_status(word: &str) -> MailStatus {
         "printed" => MailStatus::OnlyPrinted,
         "sent" => MailStatus::Sent,
         "failed" => MailStatus::Failed,
-        _ => panic!("unknown status of a mail: {word}"),
+        open => MailStatus::AsksForPayment {
+            open: decimal(open),
+        },
     }
 }
 

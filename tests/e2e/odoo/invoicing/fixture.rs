@@ -94,8 +94,12 @@ impl<'a> Firm<'a> {
     }
 
     pub async fn pay(&self, order_id: &str, amount: &str) {
+        self.pay_by("card", order_id, amount).await;
+    }
+
+    pub async fn pay_by(&self, method: &str, order_id: &str, amount: &str) {
         let payment =
-            json!({"orderId": order_id, "amount": amount, "currency": "EUR", "method": "card"});
+            json!({"orderId": order_id, "amount": amount, "currency": "EUR", "method": method});
         self.tenant
             .shop
             .post("/v1/payments", &format!("{order_id}-{amount}"), &payment)
@@ -130,10 +134,15 @@ impl<'a> Firm<'a> {
     /// The accountant posts the newest credit note, and presses *Pay*.
     pub fn post_and_pay_credit_note(&self) {
         let odoo = &self.tenant.odoo;
-        let ids = [odoo.id("account_move WHERE move_type = 'out_refund'")];
-        odoo.staff("account.move/action_post", &json!({"ids": ids}));
-        let context = json!({"active_model": "account.move", "active_ids": ids});
-        odoo.staff(
+        let id = odoo.id("account_move WHERE move_type = 'out_refund'");
+        odoo.staff("account.move/action_post", &json!({"ids": [id]}));
+        self.register_payment(id);
+    }
+
+    /// The accountant presses *Pay* on the posted document with this id.
+    pub fn register_payment(&self, document: i64) {
+        let context = json!({"active_model": "account.move", "active_ids": [document]});
+        self.tenant.odoo.staff(
             "account.payment.register/create",
             &json!({"vals_list": [{}], "context": context}),
         );

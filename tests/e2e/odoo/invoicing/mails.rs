@@ -5,7 +5,7 @@ use std::process::Command;
 
 use fastrand::Rng;
 use order_service::config::Config;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::fixture::{Firm, ON_ORDER, order};
 use crate::odoo::server::call_of;
@@ -59,6 +59,38 @@ on_postgres! {
         assert!(firm.tenant.proxy.faults() >= 12, "too few responses were lost");
         assert_eq!(world.count("outbox WHERE state <> 'delivered'"), 0, "{}", firm.failures());
         assert_eq!(world.count("issues WHERE code = 'invoice_not_sent'"), 0, "{}", firm.failures());
+    }
+
+    async fn no_mail_asks_for_money_that_is_paid_or_that_the_carrier_collects(world: World) {
+        let (firm, mail_server) = with_mail_server(&world);
+        let tenant = &firm.tenant;
+        firm.connect(&["--invoice", "shipped", "--send-invoices"]);
+
+        // Only the card has a journal. The customer on account has not paid, and is asked to.
+        for (method, is_paid) in [("card", true), ("bacs", true), ("cod", false), ("account", false)] {
+            let mut order = order_of(method, true);
+            order["payment"] = json!({"method": method});
+            let order_id = tenant.order(method, order).await;
+            if is_paid {
+                firm.pay_by(method, &order_id, "17.85").await;
+            }
+            firm.settle().await;
+            firm.ship(method, 1).await;
+        }
+        assert_eq!(requests(&mail_server), ["card is paid", "account is asked to pay"]);
+        assert_eq!(world.count("issues"), 0, "{}", firm.failures());
+        assert_eq!(tenant.odoo.database.count("account_payment"), 1);
+
+        // The accountant books the transfer, and then the carrier's remittance.
+        for name in ["bacs", "cod"] {
+            let invoice = tenant.odoo.id(&format!(
+                "account_move WHERE partner_id IN (SELECT id FROM res_partner WHERE name = '{name}')"
+            ));
+            firm.register_payment(invoice);
+            firm.settle().await;
+        }
+        assert_eq!(requests(&mail_server)[2..], ["bacs is paid", "cod is paid"]);
+        assert_eq!(received(&mail_server), documents(&firm, "true"));
     }
 
     async fn only_new_documents_of_ours_are_sent_and_a_failure_holds_up_no_booking(world: World) {
@@ -139,6 +171,11 @@ fn with_mail_server(world: &World) -> (Firm<'_>, FakeSmtp) {
 
 /// A new customer pays 17.85 for a mug. The name is also the order's number. Returns the order's id.
 async fn buy(firm: &Firm<'_>, name: &str, has_address: bool) -> String {
+    firm.buy(name, order_of(name, has_address)).await
+}
+
+/// The order of a mug for 17.85, by a new customer of this name.
+fn order_of(name: &str, has_address: bool) -> Value {
     let mut customer = json!({"name": name});
     if has_address {
         customer["email"] = json!(format!("{name}@example.com"));
@@ -147,7 +184,7 @@ async fn buy(firm: &Firm<'_>, name: &str, has_address: bool) -> String {
     let mut order = order(ON_ORDER, 1);
     order["customerId"] = json!(name);
     order["customer"] = customer;
-    firm.buy(name, order).await
+    order
 }
 
 /// Of the requests that send a mail, every second one loses its response, and every fifth one does
@@ -244,4 +281,27 @@ fn received(mail_server: &FakeSmtp) -> Vec<String> {
 
     received.sort();
     received
+}
+
+/// What each mail to a customer says about the payment, in the order of sending.
+fn requests(mail_server: &FakeSmtp) -> Vec<String> {
+    let mut requests = Vec::new();
+
+    for mail in mail_server.mails() {
+        if mail.recipients == [API_USER] {
+            continue;
+        }
+
+        let text = mail.html();
+        let says_paid = text.contains("This invoice is already paid");
+        let request = match (says_paid, text.contains("Please remit payment")) {
+            (true, false) => "is paid",
+            (false, true) => "is asked to pay",
+            _ => panic!("Odoo's template has changed: {text}"),
+        };
+        let customer = mail.recipients.concat().replace("@example.com", "");
+        requests.push(format!("{customer} {request}"));
+    }
+
+    requests
 }

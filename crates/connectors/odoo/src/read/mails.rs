@@ -8,7 +8,8 @@ use ledger::sale::MailStatus;
 use model::json::Json;
 use serde_json::{Value, json};
 
-use crate::record::{is_set, linked_id};
+use super::documents::INVOICE;
+use crate::record::{figure, is_set, linked_id};
 
 /// The note also tells staff not to send the document. It is found again by these words, so they
 /// must never change.
@@ -19,6 +20,7 @@ pub(super) fn add_fields(fields: &mut Value) {
     let notification = json!({"res_partner_id": {}, "notification_status": {}});
     let entry_of_log = json!({"body": {}, "notification_ids": {"fields": notification}});
 
+    fields["amount_residual"] = json!({});
     fields["is_move_sent"] = json!({});
     fields["is_being_sent"] = json!({});
     fields["message_ids"] = json!({"fields": entry_of_log});
@@ -42,10 +44,22 @@ pub(super) fn status(document: &Json) -> Option<MailStatus> {
         return Some(status_of_last_mail(document));
     }
 
-    match text(document, &["partner_id", "email_normalized"]) {
-        Some(_) => Some(MailStatus::Unsent),
-        None => Some(MailStatus::NoAddress),
+    if text(document, &["partner_id", "email_normalized"]).is_none() {
+        return Some(MailStatus::NoAddress);
     }
+
+    if asks_for_payment(document) {
+        let open = figure(document, "amount_residual");
+        return Some(MailStatus::AsksForPayment { open });
+    }
+    Some(MailStatus::Unsent)
+}
+
+/// Whether Odoo's template would write "Please remit payment". It does so even for an invoice that
+/// is reversed in full.
+fn asks_for_payment(document: &Json) -> bool {
+    let is_paid = matches!(document.text("payment_state"), Some("paid" | "in_payment"));
+    document.text("move_type") == Some(INVOICE) && !is_paid
 }
 
 /// What has become of the newest mail to the document's addressee. Mails to staff who follow the
@@ -121,6 +135,28 @@ mod tests {
             ),
         ] {
             assert_eq!(status_of(&email, flag, &[]), Some(expected), "{flag}");
+        }
+    }
+
+    #[test]
+    fn only_an_invoice_that_odoo_shows_as_paid_asks_for_no_payment() {
+        let asks = |open: i64| MailStatus::AsksForPayment { open: open.into() };
+
+        for (kind, state, open, expected) in [
+            ("out_invoice", "paid", 0, MailStatus::Unsent),
+            ("out_invoice", "in_payment", 0, MailStatus::Unsent),
+            ("out_invoice", "not_paid", 36, asks(36)),
+            ("out_invoice", "partial", 24, asks(24)),
+            ("out_invoice", "reversed", 0, asks(0)),
+            ("out_refund", "not_paid", 12, MailStatus::Unsent),
+        ] {
+            let document = json!({
+                "move_type": kind, "payment_state": state, "amount_residual": open,
+                "partner_id": {"email_normalized": "anna@example.com"},
+                "message_ids": [{"body": MAIL_NOTE}],
+            });
+            let document = model::json::parse_response(&document.to_string()).unwrap();
+            assert_eq!(status(&document), Some(expected), "{kind} {state}");
         }
     }
 

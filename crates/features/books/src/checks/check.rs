@@ -105,7 +105,8 @@ impl Ours {
         let mut payouts = Vec::new();
         let mut attributed = Vec::new();
         if let Some(sale) = sale {
-            let options = booking_options(bookkeeping.as_ref(), &ledger, sale, last.as_ref());
+            let options =
+                booking_options(bookkeeping.as_ref(), &ledger, sale, last.as_ref(), read_at);
             payouts = options.payouts;
 
             let order = customer_order(&row, &ledger, &payments);
@@ -198,7 +199,7 @@ impl Ours {
         };
 
         let ledger = &self.facts.ledger;
-        let options = booking_options(self.bookkeeping.as_ref(), ledger, sale, Some(comparison));
+        let options = self.booking_options(ledger, sale, comparison);
         let left_for_staff = match next_booking(ledger, sale, &options) {
             NextBooking::Book(_) => return None,
             NextBooking::Stop(obstacles) => bookkeeping::issues(&obstacles, ledger, sale),
@@ -272,6 +273,17 @@ impl Ours {
         })
     }
 
+    /// What the service books of the order, given the comparison with this very sale.
+    fn booking_options(
+        &self,
+        ledger: &Ledger,
+        sale: &Sale,
+        compared: &Comparison,
+    ) -> BookingOptions {
+        let bookkeeping = self.bookkeeping.as_ref();
+        booking_options(bookkeeping, ledger, sale, Some(compared), self.read_at)
+    }
+
     /// Advances the bookkeeping of a locked order, and raises and ends its issues.
     fn review(
         &self,
@@ -290,8 +302,7 @@ impl Ours {
             None => BookkeepingProgress::COMPLETE,
             Some(_) if has_order_changed => BookkeepingProgress::Waiting,
             Some(sale) => {
-                let options =
-                    booking_options(self.bookkeeping.as_ref(), ledger, sale, Some(comparison));
+                let options = self.booking_options(ledger, sale, comparison);
                 let compared = ComparedOrder {
                     tenant_id,
                     order,
@@ -451,10 +462,15 @@ fn booking_options(
     ledger: &Ledger,
     sale: &Sale,
     last: Option<&Comparison>,
+    now: Timestamp,
 ) -> BookingOptions {
-    match bookkeeping {
-        Some((settings, recorded)) => bookkeeping::options(*settings, recorded, ledger, sale, last),
-        None => BookingOptions::default(),
+    let Some((settings, recorded)) = bookkeeping else {
+        return BookingOptions::default();
+    };
+
+    BookingOptions {
+        today: Some(now.date()),
+        ..bookkeeping::options(*settings, recorded, ledger, sale, last)
     }
 }
 
