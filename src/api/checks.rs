@@ -2,6 +2,7 @@
 //! without the order's `ETag`.
 
 use actix_web::HttpResponse;
+use ledger::Document;
 use ledger::comparison::{ComparedPayment, Comparison, Figure};
 use model::body::Body;
 use model::json::Json;
@@ -121,8 +122,12 @@ fn figures(doc: &str) -> ArrayBuilder {
 
 struct CheckSchema;
 impl_schema!(CheckSchema, "OrderCheck", |components| {
-    // The payment comes first, because the comparison would otherwise add it with all its fields.
-    for table in [ComparedPayment::SCHEMA, Comparison::SCHEMA] {
+    // The comparison comes last, because it would otherwise add the others with all their fields.
+    for table in [
+        ComparedPayment::SCHEMA,
+        Document::SCHEMA,
+        Comparison::SCHEMA,
+    ] {
         components.named(table.name, |components| {
             components.add_fields(ObjectBuilder::new(), table, INTERNAL_FIELDS)
         });
@@ -132,7 +137,7 @@ impl_schema!(CheckSchema, "OrderCheck", |components| {
 });
 
 /// The fields of a stored comparison that only the next check needs, or that `covers` replaces.
-const INTERNAL_FIELDS: &[&str] = &["shippedBefore", "sameCustomer", "skipped"];
+const INTERNAL_FIELDS: &[&str] = &["shippedBefore", "sameCustomer", "skipped", "takesBack"];
 
 /// Removes the [`INTERNAL_FIELDS`], at any depth.
 fn without_internal_fields(json: Json) -> Json {

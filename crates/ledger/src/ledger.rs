@@ -30,7 +30,7 @@ pub(crate) mod tests;
 pub use assignment::{RefundedGoods, UnclearRefund};
 pub use balance::Balance;
 pub use booked_by_hand::BookedByHand;
-pub use books::{Books, Document, DocumentKind};
+pub use books::{Books, Document, DocumentKind, TakenBack};
 pub use event::{LedgerEvent, LedgerRejection};
 pub use goods::{Fulfilment, Goods, Returns};
 pub use payment_status::PaymentStatus;

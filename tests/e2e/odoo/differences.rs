@@ -134,6 +134,19 @@ on_postgres! {
         shop.settle().await;
         shop.expect_agreement();
 
+        // They reverse our credit note. One more credit note puts that right.
+        shop.deliver(MUG).await;
+        shop.refund("12.90", &[(MUG, 1)]).await;
+        assert_eq!(shop.close_books().await, "17.80 -12.90");
+        shop.tenant.reverse_document();
+        shop.settle().await;
+        shop.expect_issue("net_sale_differs", "Cancel that reversal");
+        shop.tenant.press("account.move", "action_post");
+        shop.settle().await;
+        shop.expect_issue("net_sale_differs", "Write a credit note of 12.90 EUR");
+        shop.tenant.reverse_document();
+        assert_eq!(shop.close_books().await, "17.80 -12.90 12.90 -12.90");
+
         // Cash on delivery is refused at the door.
         shop.begin_order();
         shop.order["payment_method"] = json!("cod");

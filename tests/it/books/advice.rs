@@ -83,7 +83,8 @@ fn event(text: &str) -> LedgerEvent {
 }
 
 /// A comparison with one difference, such as `net_sale 30 20`, and with books such as
-/// `invoice 30, draft credit_note 10, toInvoice 5`.
+/// `invoice 30, draft credit_note 10, toInvoice 5`. A document that takes something back says what
+/// after a slash: `invoice/credit 10`.
 fn comparison(difference: &str, facts: &str) -> Comparison {
     let mut books = json!({"total": 30, "toInvoice": 0, "reversed": 0});
     let mut documents = Vec::new();
@@ -96,7 +97,11 @@ fn comparison(difference: &str, facts: &str) -> Comparison {
 
         let posted = !kind.starts_with("draft ");
         let kind = kind.trim_start_matches("draft ");
-        documents.push(json!({"kind": kind, "posted": posted, "total": amount}));
+        let mut document = json!({"kind": kind, "posted": posted, "total": amount});
+        if let Some((kind, what)) = kind.split_once('/') {
+            (document["kind"], document["takesBack"]) = (json!(kind), json!(what));
+        }
+        documents.push(document);
     }
     books["documents"] = json!(documents);
 
@@ -133,6 +138,15 @@ const ADVICE: &[(&str, &str, &str, &str)] = &[
     ("pay 30, refund 10", "net_sale 20 30", "invoice 30", "Yes: give that credit note the sale's number as its source. No: write a credit note of 10.00 EUR"),
     ("pay 30, ship 2, refund 10 mug, broken", "net_sale 20 30", "invoice 30, credit_note 10, toInvoice 10", "Write a credit note of 10.00 EUR for the goods that were really refunded"),
 
+    // A reversed credit note is no change of the invoice, and neither is a reversed invoice a credit.
+    ("pay 30, refund 10", "net_sale 20 30", "invoice 30, credit_note 10, invoice/credit 10", "that amount. Write a credit note of 10.00 EUR with"),
+    ("pay 30, refund 10", "net_sale 20 30", "invoice 30, credit_note 10, draft invoice/credit 10", "Cancel that reversal"),
+    ("pay 30, refund 10", "net_sale 20 30", "invoice 30, credit_note 10, invoice/credit 10, credit_note/lines 30, invoice 30", "that amount. Write a credit note of 10.00 EUR with"),
+    ("pay 30, refund 10", "net_sale 20 30", "invoice 30, credit_note/lines 30, invoice 30", "No: write a credit note of 10.00 EUR"),
+    ("pay 30", "net_sale 30 26", "invoice 30, credit_note/lines 30, invoice 30, credit_note 4", "By mistake: reverse 4.00 EUR of the posted credit notes."),
+    ("pay 30", "net_sale 30 26", "invoice 30, credit_note 10, invoice/credit 10, credit_note 4", "By mistake: reverse 4.00 EUR of the posted credit notes."),
+    ("pay 30", "net_sale 30 40", "invoice 40, credit_note 10, invoice/credit 10", "Which amount is right?"),
+
     // A new export would ship the goods again.
     ("pay 30", "missing_sale", "", "No: ask your administrator to export the order again."),
     ("pay 30, ship 1", "missing_sale", "", "No: enter it with those goods as shipped"),
@@ -143,9 +157,12 @@ const ADVICE: &[(&str, &str, &str, &str)] = &[
     ("pay 30, refund 10", "shortfall 3 2", "", "The 10.00 EUR that are refunded were for them: refund nothing again"),
     ("pay 30", "excess 3 4", "", "As a gift or a replacement: make sure that the ERP charges nothing for them, and then accept"),
 
-    // Money
+    // A wrong booking is corrected, and only money that has moved is booked.
     ("pay 30", "net_paid 30 0", "", "never came: record the reversal here."),
-    ("pay 30", "net_paid 30 60", "", "No: move no money, and book 30.00 EUR as an outgoing payment"),
+    ("pay 30", "net_paid 30 60", "", "twice, too high or by mistake: move no money, and cancel or reverse that booking"),
+    ("pay 30", "net_paid 30 60", "", "gone back to the customer is not booked: book 30.00 EUR as an outgoing payment"),
+    ("pay 30", "net_paid 30 20", "", "never happened is booked: move no money, and cancel or reverse that booking"),
+    ("", "net_paid 0 30", "", "by mistake: move no money, and cancel or reverse that booking"),
     ("", "net_paid 0 30", "", "Yes: mark the order as paid in the shop."),
     ("pay 20", "net_paid 20 30", "", "Yes: record it here as a further payment, with a method that the service does not book."),
 ];
@@ -307,6 +324,18 @@ fn an_issue_says_in_one_sentence_what_is_wrong_and_then_what_to_do() {
         // An audit trail keeps every document that was ever posted.
         for forbidden in ["Delete ", "delete ", "called off", "refunded in full"] {
             assert!(!text.contains(forbidden), "{text}");
+        }
+    }
+}
+
+#[test]
+fn no_advice_books_money_that_has_not_moved() {
+    for issue in computed_issues() {
+        for choice in issue.offered_choices() {
+            let books_money = choice.step.contains(" payment whose memo");
+            let has_money_moved = choice.answer.ends_with("is not booked")
+                || choice.step.contains("return that money");
+            assert!(!books_money || has_money_moved, "{choice:?}");
         }
     }
 }

@@ -335,6 +335,7 @@ impl Clerk<'_> {
             | Advice::RefundOrCancelCredit
             | Advice::CreditedTwice
             | Advice::CreditShippedGoods
+            | Advice::CreditAgain
             | Advice::AddCredit => ErpTask::Credit(cents),
             Advice::UndoChange => ErpTask::UndoEdits(cents),
             Advice::InvoiceAgainOrRefund => ErpTask::InvoiceAgain(cents),

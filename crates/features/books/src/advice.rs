@@ -6,9 +6,12 @@
 //!
 //! Money and goods never move on a guess. The same credit note may stand for a refund that the
 //! customer is waiting for, so the advice asks, and names one next step for each answer.
+//!
+//! Advice repairs the cause. A payment that is booked twice is cancelled once, and is never hidden
+//! behind a payout that has not happened. No advice changes master data that other orders use.
 
 use ledger::comparison::{Comparison, Difference, DifferenceKind};
-use ledger::{Books, Document, DocumentKind, Fulfilment, Ledger, Stop};
+use ledger::{Books, Document, DocumentKind, Fulfilment, Ledger, Stop, TakenBack};
 use order_service::issues::{Choice, OrderForm};
 use order_service::orders::money_issues::format_money;
 use rust_decimal::Decimal;
@@ -46,6 +49,8 @@ pub enum Advice {
     RefundOrCancelCredit,
     /// The refunds exceed the credit notes.
     AddCredit,
+    /// Staff have reversed a credit note that a refund needs.
+    CreditAgain,
     /// A credit note was posted for unshipped goods, and its refund was really for shipped ones.
     CreditShippedGoods,
     /// A price, a line or a document was changed in the ERP.
@@ -127,11 +132,24 @@ fn advice_on_net_sale(gap: Decimal, books: &Books, ledger: &Ledger) -> Advice {
         };
     }
 
-    // The surplus is below zero if credit notes are missing.
-    let surplus_credit = books.sum_of(DocumentKind::CreditNote) - balance.credited();
-    let credit_notes_explain_gap = (gap + surplus_credit).abs() <= tolerance;
+    // A credit note that staff have reversed credits nothing. The surplus is below zero if credit
+    // notes are missing.
+    let reversed_credit = books.sum_taken_back(TakenBack::Credit);
+    let credit = books.sum_of(DocumentKind::CreditNote) - reversed_credit;
+    let surplus_credit = credit - balance.credited();
 
-    if erp_is_higher && credit_notes_explain_gap {
+    // A credit note that takes lines back may stand for a refund. Or it is made up for by a new
+    // invoice, or by an edit of the order.
+    let surplus_without_lines = surplus_credit - books.sum_taken_back(TakenBack::Lines);
+    let credit_notes_explain_gap = [surplus_credit, surplus_without_lines]
+        .iter()
+        .any(|surplus| (gap + surplus).abs() <= tolerance);
+
+    let lacks_credit = erp_is_higher && credit_notes_explain_gap;
+    if lacks_credit && gap <= reversed_credit + tolerance {
+        return Advice::CreditAgain;
+    }
+    if lacks_credit {
         return Advice::AddCredit;
     }
     if erp_is_higher {
@@ -152,7 +170,7 @@ fn advice_on_net_sale(gap: Decimal, books: &Books, ledger: &Ledger) -> Advice {
     let returned = price_of_returns_that_no_refund_names(ledger);
     let returns_explain_gap = (missing - returned).abs() <= tolerance;
     let refunds_cover_returns = returned <= balance.credited() + tolerance;
-    let has_credit_to_remove = books.sum_of(DocumentKind::CreditNote) >= missing - tolerance;
+    let has_credit_to_remove = credit >= missing - tolerance;
     if returns_explain_gap && refunds_cover_returns && has_credit_to_remove {
         return Advice::CreditedTwice;
     }
@@ -230,6 +248,7 @@ impl Advice {
             template
                 .replace("{remove_charge}", steps.remove_charge)
                 .replace("{remove_credit}", steps.remove_credit)
+                .replace("{restore_credit}", steps.restore_credit)
                 .replace("{undo_change}", steps.undo_change)
                 .replace("{record_payment}", record_payment(ledger))
                 .replace("{gap}", &gap)
@@ -289,6 +308,16 @@ impl Advice {
         const CHARGED_BACK: (&str, &str) = (
             "A chargeback, or a payment that never came",
             "record the reversal here",
+        );
+        const CORRECT_BOOKING: &str = "move no money, and cancel or reverse that booking; if only \
+                                       its amount was wrong, enter it again with the same memo";
+        const WRONG_PAYMENT: (&str, &str) = (
+            "No, a payment is booked twice, too high or by mistake",
+            CORRECT_BOOKING,
+        );
+        const MISSING_PAYOUT: (&str, &str) = (
+            "No, money that has gone back to the customer is not booked",
+            "book {gap} as an outgoing payment whose memo begins with the sale's number",
         );
 
         match self {
@@ -418,6 +447,11 @@ impl Advice {
                     ),
                 ],
             ),
+            Advice::CreditAgain => (
+                "Staff have reversed a credit note, and the shop has refunded that amount. \
+                 {restore_credit}",
+                &[],
+            ),
             Advice::CreditShippedGoods => (
                 "The refund's credit note was posted for goods that ship after all, so the ERP \
                  invoices them again. Write a credit note of {gap} for the goods that were really \
@@ -439,8 +473,12 @@ impl Advice {
                 "Why does the ERP lack {gap}?",
                 &[
                     (
-                        "A payment is not booked, or a payout never happened",
+                        "A payment is not booked",
                         "book {gap} as an incoming payment whose memo begins with the sale's number",
+                    ),
+                    (
+                        "A payment is booked too low, or a payout that never happened is booked",
+                        CORRECT_BOOKING,
                     ),
                     (
                         "The customer has got a refund that the shop lacks",
@@ -451,13 +489,7 @@ impl Advice {
             ),
             Advice::RecordPayment => (
                 "The ERP has {gap} that the order lacks. Has the customer paid that?",
-                &[
-                    ("Yes", "{record_payment}"),
-                    (
-                        "No",
-                        "book {gap} as an outgoing payment whose memo begins with the sale's number",
-                    ),
-                ],
+                &[("Yes", "{record_payment}"), WRONG_PAYMENT, MISSING_PAYOUT],
             ),
             Advice::RemoveSurplusMoney => (
                 "Has the customer paid {gap} too much?",
@@ -467,11 +499,8 @@ impl Advice {
                         "return that money, and book it as an outgoing payment whose memo begins \
                          with the sale's number",
                     ),
-                    (
-                        "No",
-                        "move no money, and book {gap} as an outgoing payment whose memo begins \
-                         with the sale's number",
-                    ),
+                    WRONG_PAYMENT,
+                    MISSING_PAYOUT,
                 ],
             ),
             Advice::AssignBooking => (
@@ -512,6 +541,8 @@ struct DocumentSteps {
     remove_charge: &'static str,
     /// Raises the net sale by the gap.
     remove_credit: &'static str,
+    /// Lowers the net sale by the gap, after staff have reversed a credit note. A whole sentence.
+    restore_credit: &'static str,
     /// Restores the order's prices.
     undo_change: &'static str,
 }
@@ -546,6 +577,18 @@ impl DocumentSteps {
             "lower the draft credit notes by {gap}"
         };
 
+        let has_draft_reversal_of_gap = invoices.iter().any(|invoice| {
+            let is_draft_reversal =
+                !invoice.posted && invoice.takes_back == Some(TakenBack::Credit);
+            is_draft_reversal && (invoice.total - gap).abs() <= tolerance
+        });
+        let restore_credit = if has_draft_reversal_of_gap {
+            "Cancel that reversal in the ERP, where it is a draft invoice of {gap}."
+        } else {
+            "Write a credit note of {gap} with the refund's tax, and with the sale's number as its \
+             source."
+        };
+
         let has_more_to_invoice = books.is_some_and(|books| books.to_invoice.abs() > tolerance);
         let is_all_posted = !invoices.is_empty() && !has_draft_invoice && !has_more_to_invoice;
         let undo_change = if is_all_posted {
@@ -557,6 +600,7 @@ impl DocumentSteps {
         DocumentSteps {
             remove_charge,
             remove_credit,
+            restore_credit,
             undo_change,
         }
     }

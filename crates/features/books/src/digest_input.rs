@@ -52,11 +52,18 @@ fn of_comparison(comparison: &Comparison) -> String {
     let field = |kind: &str| format!(r#""kind":"{kind}""#);
 
     // These fields are younger than the stored digests, and no booking depends on them.
-    let figures = Comparison {
+    let mut figures = Comparison {
         erp_holds: None,
         skipped: Vec::new(),
         ..comparison.clone()
     };
+    let documents = figures
+        .books
+        .iter_mut()
+        .flat_map(|books| &mut books.documents);
+    for document in documents.chain(&mut figures.lost_invoices) {
+        document.takes_back = None;
+    }
 
     // JSON escapes the quotes within a text, so only the field itself can match.
     let mut json = figures.to_json().to_string();

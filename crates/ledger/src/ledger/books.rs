@@ -17,6 +17,16 @@ token_enum! {
     }
 }
 
+token_enum! {
+    /// What a document takes back of an earlier one.
+    pub enum TakenBack {
+        /// The credit note takes invoiced lines of the sale back.
+        Lines = "lines",
+        /// The invoice takes a credit note back.
+        Credit = "credit",
+    }
+}
+
 model::body! {
     /// The money of a sale, in the ERP's own figures.
     pub struct Books {
@@ -41,6 +51,8 @@ model::body! {
         posted: bool,
         /// Its total. Of a document for several sales, this sale's share.
         total: SignedDecimal<15, 6>,
+        /// What it takes back of an earlier document, if anything.
+        takes_back: Option<TakenBack>,
     }
 }
 
@@ -51,6 +63,16 @@ impl Books {
         self.documents
             .iter()
             .filter(|document| document.kind == kind)
+            .map(|document| document.total)
+            .sum()
+    }
+
+    /// The sum of the documents that take this back.
+    #[must_use]
+    pub fn sum_taken_back(&self, what: TakenBack) -> Decimal {
+        self.documents
+            .iter()
+            .filter(|document| document.takes_back == Some(what))
             .map(|document| document.total)
             .sum()
     }

@@ -4,7 +4,7 @@ use chrono::NaiveDate;
 use rust_decimal::Decimal;
 
 use super::ErpId;
-use crate::ledger::{Books, Document, DocumentKind};
+use crate::ledger::{Books, Document, DocumentKind, TakenBack};
 use crate::tax::TaxByRate;
 
 /// What an ERP has invoiced of a sale, and what it is going to.
@@ -204,6 +204,7 @@ impl SaleBooks {
                 number: document.number.clone(),
                 posted: document.is_posted(),
                 total: document.total,
+                takes_back: document.takes_back(),
             });
 
         Books {
@@ -230,6 +231,19 @@ impl SaleDocument {
     #[must_use]
     pub fn is_invoice_of_sale(&self) -> bool {
         self.kind == DocumentKind::Invoice && self.origin == DocumentOrigin::Sale
+    }
+
+    fn takes_back(&self) -> Option<TakenBack> {
+        if self.is_invoice_of_sale() {
+            return None;
+        }
+
+        match self.origin {
+            DocumentOrigin::ReversedCredit => Some(TakenBack::Credit),
+            DocumentOrigin::Sale | DocumentOrigin::Correction => Some(TakenBack::Lines),
+            DocumentOrigin::Staff { reverses_lines } => reverses_lines.then_some(TakenBack::Lines),
+            DocumentOrigin::Refund { .. } => None,
+        }
     }
 
     /// Whether the document is posted now.
