@@ -13,6 +13,7 @@ pub(crate) mod carrier;
 pub(crate) mod catalogue;
 pub(crate) mod company;
 mod contact;
+pub(crate) mod correction;
 pub(crate) mod customer;
 pub(crate) mod fiscal_position;
 pub(crate) mod locale;

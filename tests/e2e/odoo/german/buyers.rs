@@ -26,6 +26,19 @@ impl Shop<'_> {
             .concat()
     }
 
+    /// The e-mail address to which the order's invoice would be sent.
+    fn invoiced_email(&self) -> String {
+        let email = "(SELECT email FROM res_partner WHERE id = partner_id)";
+        let odoo = &self.tenant.odoo;
+        odoo.lines(email, &self.documents_table()).concat()
+    }
+
+    /// The name and the e-mail address of each contact that is not a child of another.
+    fn customers(&self) -> Vec<String> {
+        let odoo = &self.tenant.odoo;
+        odoo.lines("name, email", "res_partner WHERE parent_id IS NULL")
+    }
+
     /// A customer with the address `phone@example.com` buys a mug, and the warehouse ships it.
     async fn sell_by_phone(&mut self, first_name: &str, last_name: &str) {
         self.begin_order();
@@ -36,7 +49,7 @@ impl Shop<'_> {
 }
 
 on_postgres! {
-    async fn two_people_with_one_email_address_are_two_customers(world: World) {
+    async fn each_buyer_has_one_customer_whatever_the_email_address(world: World) {
         let mut shop = Shop::with_german_books(&world);
         shop.sell_by_phone("Anna", "Müller").await;
         let anna = shop.invoiced_customer();
@@ -50,6 +63,33 @@ on_postgres! {
             shop.sell_by_phone(first_name, last_name).await;
             assert_eq!(shop.invoiced_customer(), customer, "{first_name} {last_name}");
         }
+
+        // Clara's address, and then her name, are corrected after she has paid.
+        let customers = shop.customers();
+        shop.begin_order();
+        shop.set_buyer("Klara", "Dritte", "clara@exmaple.com");
+        shop.edit(&[(MUG, 1)]).await;
+        for first_name in ["Klara", "Clara"] {
+            shop.set_buyer(first_name, "Dritte", "clara@example.com");
+            shop.save().await;
+        }
+        shop.ship(1).await;
+        shop.expect_books("17.80 8400/19% | 17.80", &[]);
+        assert_eq!(shop.printed_names(), ["Clara Dritte"; 2]);
+        assert_eq!(shop.invoiced_email(), "clara@example.com");
+        let customers = [customers, vec!["Clara Dritte clara@example.com".to_owned()]].concat();
+        assert_eq!(shop.customers(), customers);
+
+        // Anna's customer has other orders, so only this order gets her other address.
+        shop.begin_order();
+        shop.set_buyer("Anna", "Müller", "phone@example.com");
+        shop.edit(&[(MUG, 1)]).await;
+        shop.set_buyer("Anna", "Müller", "anna@example.com");
+        shop.save().await;
+        shop.ship(1).await;
+        shop.expect_books("17.80 8400/19% | 17.80", &[]);
+        assert_eq!(shop.invoiced_email(), "anna@example.com");
+        assert_eq!(shop.customers(), customers);
     }
 
     async fn an_invoice_for_somebody_else_stays_a_draft(world: World) {

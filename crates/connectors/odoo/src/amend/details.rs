@@ -16,7 +16,9 @@ use super::problems::Problems;
 use crate::failure::accepted;
 use crate::instructions::{instructions, shipping_method};
 use crate::log_note;
-use crate::master_data::{carrier, customer, fiscal_position};
+use crate::master_data::correction::{self, EditedSale};
+use crate::master_data::customer::{self, Buyer};
+use crate::master_data::{carrier, fiscal_position};
 use crate::record::{PICKING, SALE, html, linked_id};
 use crate::session::Session;
 use crate::warning::Warning;
@@ -85,13 +87,45 @@ async fn follow_buyer(
     sale.refresh(session, goal).await
 }
 
+/// The contacts of the amended order. The sale keeps its customer unless the buyer is another one.
+async fn find_buyer(
+    session: &Session<'_>,
+    goal: &Goal<'_>,
+    sale: &CurrentSale,
+) -> Result<Buyer, Failure> {
+    let (order, message) = (&goal.order, goal.message);
+
+    let present_customer = linked_id(&sale.record, "partner_id");
+    let Some((previous, present_customer)) = goal.previous.as_ref().zip(present_customer) else {
+        return customer::find_or_create(session, order, message).await;
+    };
+
+    let has_posted_invoice = sale
+        .documents
+        .invoices()
+        .any(|invoice| invoice.status == DocumentStatus::Posted);
+    let edited = EditedSale {
+        id: sale.id,
+        customer: present_customer,
+        documents: sale.documents.all().map(|document| document.id).collect(),
+        has_posted_invoice,
+        previous,
+        order,
+    };
+
+    match correction::keep_customer(session, &edited).await? {
+        Some(kept) => customer::with_customer(session, order, message, &kept).await,
+        None => customer::find_or_create(session, order, message).await,
+    }
+}
+
 async fn write_buyer(
     session: &Session<'_>,
     goal: &Goal<'_>,
     sale: &CurrentSale,
     problems: &mut Problems,
 ) -> Result<(), Failure> {
-    let buyer = customer::find_or_create(session, &goal.order, goal.message).await?;
+    let buyer = find_buyer(session, goal, sale).await?;
     let recipient = buyer.shipping_address.unwrap_or(buyer.customer);
     let mut values = json!({
         "partner_id": buyer.customer,

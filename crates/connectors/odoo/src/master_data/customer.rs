@@ -4,8 +4,9 @@
 //! Odoo prints the customer's name on every invoice and parcel. So Anna and Bernd are two customers,
 //! even if they order with one e-mail address or from one account.
 //!
-//! Existing contacts are reused and never changed. A new contact gets an external id that is derived
-//! from what identifies it, so concurrent first orders of one customer create one contact.
+//! Existing contacts are reused, and only a [correction](super::correction) changes one. A new contact
+//! gets an external id that is derived from what identifies it, so concurrent first orders of one
+//! customer create one contact.
 
 use connector::Failure;
 use connector::erp::text::{customer_name, non_blank, returning_customer, vat_number};
@@ -51,15 +52,15 @@ pub(crate) struct Buyer {
 }
 
 /// The contact that is an order's customer.
-struct MainContact {
-    id: i64,
+pub(crate) struct MainContact {
+    pub(super) id: i64,
     /// Whether the service has created it, for this tenant.
-    is_ours: bool,
+    pub(super) is_ours: bool,
 }
 
 impl MainContact {
     /// Its record among `contacts`. An archived customer has none.
-    fn record<'a>(&self, contacts: &'a [Json]) -> Option<&'a Json> {
+    pub(super) fn record<'a>(&self, contacts: &'a [Json]) -> Option<&'a Json> {
         contacts
             .iter()
             .find(|contact| value::id(contact, &["id"]) == Some(self.id))
@@ -74,11 +75,7 @@ pub(crate) async fn find_or_create(
     message: &Outgoing,
 ) -> Result<Buyer, Failure> {
     let api = &session.api;
-
-    // An order with only one address uses it for both purposes.
-    let billing = order.billing_address.as_ref();
-    let shipping = order.shipping_address.as_ref();
-    let (billing, shipping) = (billing.or(shipping), shipping.or(billing));
+    let billing = addresses(order).map(|(billing, _)| billing);
 
     let own_id = external_id(session.tenant, order, &message.reference);
     let mut customer = match find_customer(session, order, &own_id).await? {
@@ -103,12 +100,41 @@ pub(crate) async fn find_or_create(
         contacts = contacts_of(api, &customer).await?;
     }
 
-    let terms = customer
-        .record(&contacts)
-        .and_then(|own| linked_id(own, PAYMENT_TERMS));
-    let has_early_payment_discount = grants_discount(api, terms).await?;
+    buyer_with_addresses(session, order, message, &customer, &contacts).await
+}
 
-    let Some((billing, shipping)) = billing.zip(shipping) else {
+/// Finds or creates the addresses of an order whose customer is known.
+pub(crate) async fn with_customer(
+    session: &Session<'_>,
+    order: &Order,
+    message: &Outgoing,
+    customer: &MainContact,
+) -> Result<Buyer, Failure> {
+    let contacts = contacts_of(&session.api, customer).await?;
+    buyer_with_addresses(session, order, message, customer, &contacts).await
+}
+
+/// The billing and the shipping address. An order with only one address uses it for both purposes.
+fn addresses(order: &Order) -> Option<(&Address, &Address)> {
+    let billing = order.billing_address.as_ref();
+    let shipping = order.shipping_address.as_ref();
+    billing.or(shipping).zip(shipping.or(billing))
+}
+
+/// Completes a customer with the order's addresses. `contacts` are those that it has so far.
+async fn buyer_with_addresses(
+    session: &Session<'_>,
+    order: &Order,
+    message: &Outgoing,
+    customer: &MainContact,
+    contacts: &[Json],
+) -> Result<Buyer, Failure> {
+    let terms = customer
+        .record(contacts)
+        .and_then(|own| linked_id(own, PAYMENT_TERMS));
+    let has_early_payment_discount = grants_discount(&session.api, terms).await?;
+
+    let Some((billing, shipping)) = addresses(order) else {
         return Ok(Buyer {
             customer: customer.id,
             invoice_address: None,
@@ -119,7 +145,7 @@ pub(crate) async fn find_or_create(
 
     let family = Family {
         customer: customer.id,
-        contacts: &contacts,
+        contacts,
         order,
     };
 
@@ -145,7 +171,7 @@ pub(crate) async fn find_or_create(
 }
 
 /// Whether a stored customer is somebody else than the order's buyer, who is called `name`.
-fn is_another_buyer(customer: &Json, order: &Order, name: &str) -> bool {
+pub(super) fn is_another_buyer(customer: &Json, order: &Order, name: &str) -> bool {
     let Some(stored) = customer.text("name") else {
         return false;
     };
@@ -161,7 +187,7 @@ fn is_another_buyer(customer: &Json, order: &Order, name: &str) -> bool {
 }
 
 /// The customer's own contact, and its child contacts.
-async fn contacts_of(api: &Api, customer: &MainContact) -> Result<Vec<Json>, Failure> {
+pub(super) async fn contacts_of(api: &Api, customer: &MainContact) -> Result<Vec<Json>, Failure> {
     let domain = json!([["id", "child_of", customer.id]]);
     let fields = [ADDRESS_FIELDS, &["is_company", "state_id", PAYMENT_TERMS]].concat();
     api.search(CONTACT, domain, &fields).await
@@ -402,7 +428,7 @@ fn compact(vat_number: &str) -> String {
 }
 
 /// The buyer's VAT number without punctuation, if it can identify a company.
-fn vat_key(order: &Order) -> Option<String> {
+pub(super) fn vat_key(order: &Order) -> Option<String> {
     vat_number(order)
         .map(compact)
         .filter(|number| number.chars().filter(char::is_ascii_digit).count() >= MIN_VAT_DIGITS)
@@ -424,7 +450,7 @@ fn buyer_name(order: &Order) -> Option<String> {
     has_name.then(|| customer_name(order))
 }
 
-fn email(order: &Order) -> Option<String> {
+pub(super) fn email(order: &Order) -> Option<String> {
     non_blank(order.customer.as_ref()?.email.as_deref()?).map(normalized)
 }
 
