@@ -136,7 +136,7 @@ impl_schema!(CheckSchema, "OrderCheck", |components| {
     schemas::of_struct::<CheckView>().property("comparison", components.output(Comparison::SCHEMA))
 });
 
-/// The fields of a stored comparison that only the next check needs, or that `covers` replaces.
+/// The fields of a stored comparison that only the service needs, or that `covers` replaces.
 const INTERNAL_FIELDS: &[&str] = &["shippedBefore", "sameCustomer", "skipped", "takesBack"];
 
 /// Removes the [`INTERNAL_FIELDS`], at any depth.

@@ -77,7 +77,7 @@ pub enum ErpTask {
     Cancel,
     /// Gets the goods back, cancels the sale, and reverses what no refund is going to credit.
     TakeSaleBack,
-    /// Books this much with the sale's number, only to correct the sum.
+    /// Raises the sale's money by this much, by cancelling a wrong booking or adding a missing one.
     CorrectMoney(i64),
     /// Gives the booking with this number the sale's number if it is real, and otherwise cancels it.
     AssignOrCancel(String),

@@ -2,7 +2,7 @@
 
 use ledger::sale::{DocumentOrigin, DocumentStatus};
 
-use super::books::{Document, Id, Journal, Memo};
+use super::books::{Document, Id, Journal, Memo, MoneyEntry};
 use super::{ErpSale, Movement};
 use crate::generator::{Accuracy, Direction, ErpEdit, Link, PRODUCTS, Pieces, Product};
 use crate::tax::Tax;
@@ -267,18 +267,42 @@ impl ErpSale {
     /// Looks into a booking that names no sale. Gives it the sale's number if it is the only booking
     /// of one of the shop's `movements`, and otherwise cancels it.
     pub fn assign_or_cancel(&mut self, id: Id, movements: &[Movement]) {
-        let name = self.books.booking_mut(id).stands_for.clone();
+        let booking = self.books.booking_mut(id).clone();
+
+        if self.is_mistake(&booking, movements) {
+            self.books.cancel_money(id);
+        } else {
+            self.books.booking_mut(id).memo = Memo::Sale(None);
+        }
+    }
+
+    /// Raises net paid by `amount`, which can be below zero. That cancels the wrong booking which
+    /// explains the gap. If no single booking does, the amount is booked.
+    pub fn correct_money(&mut self, amount: i64, movements: &[Movement]) {
+        let cause = self.books.posted_money().rfind(|booking| {
+            let explains_gap = booking.amount == -amount && self.books.unassigned(booking) == 0;
+            explains_gap && self.is_mistake(booking, movements)
+        });
+
+        if let Some(id) = cause.map(|booking| booking.id) {
+            self.books.cancel_money(id);
+        } else {
+            self.books
+                .add_money(amount, Journal::Bank, Memo::Sale(None), None);
+        }
+        self.past.have_staff_booked_money = true;
+    }
+
+    /// Whether a booking is none of the shop's `movements`, or repeats another booking.
+    fn is_mistake(&self, booking: &MoneyEntry, movements: &[Movement]) -> bool {
+        let name = &booking.stands_for;
         let is_real = movements.iter().any(|one| name.as_ref() == Some(&one.name));
-        let is_repeated = self
+        let mut others = self
             .books
             .posted_money()
-            .any(|other| other.id != id && other.stands_for == name);
+            .filter(|other| other.id != booking.id);
 
-        if is_real && !is_repeated {
-            self.books.booking_mut(id).memo = Memo::Sale(None);
-        } else {
-            self.books.cancel_money(id);
-        }
+        !is_real || others.any(|other| other.stands_for == *name)
     }
 
     /// Books a payment or a payout by hand.

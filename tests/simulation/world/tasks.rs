@@ -7,7 +7,7 @@ use order_service::issues::{Answer, Issue, IssueCode};
 use super::World;
 use crate::clerk::{self, Clerk, ErpTask, OrderPage, Task, questions};
 use crate::erp::Movement;
-use crate::erp::books::{Id, Journal, Memo};
+use crate::erp::books::{Id, Journal};
 use crate::generator::{Erp, Link, PRODUCTS, Pieces, Webhook};
 use crate::snapshot::{PAYMENT_NAME, name_of_payout};
 
@@ -190,11 +190,7 @@ impl World {
                 sale.credit(sale.net() - to_refund.min(sale.net()).max(0));
             }
 
-            ErpTask::CorrectMoney(cents) => {
-                let books = &mut sale.books;
-                books.add_money(cents / 100, Journal::Bank, Memo::Sale(None), None);
-                sale.past.have_staff_booked_money = true;
-            }
+            ErpTask::CorrectMoney(cents) => sale.correct_money(cents / 100, &movements),
             ErpTask::AssignOrCancel(number) => {
                 sale.assign_or_cancel(number.parse().unwrap(), &movements);
             }
