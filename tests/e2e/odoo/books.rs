@@ -240,6 +240,12 @@ async fn check_finds_settings_that_would_make_orders_fail() {
         "account.tax",
         &json!({"name": "Another 15%", "amount": 15}),
     );
+    // The domestic fiscal position would otherwise tell the two taxes apart.
+    let positions = odoo.staff("account.fiscal.position/search", &json!({"domain": []}));
+    odoo.staff(
+        "account.fiscal.position/write",
+        &json!({"ids": positions, "vals": {"auto_apply": false}}),
+    );
     let dollar = odoo.id("res_currency WHERE name = 'USD'");
     write(
         &odoo,
@@ -255,7 +261,7 @@ async fn check_finds_settings_that_would_make_orders_fail() {
     };
     for problem in [
         "--tax 19=9999 names no active sales tax",
-        "several matching taxes; choose one: --tax 15=",
+        "several matching taxes; choose one: --tax US:15=",
         "no price list is in the company's currency, EUR",
         "--shipping-sku MUG-01 names goods",
         "--fee-sku NONE names no active product",

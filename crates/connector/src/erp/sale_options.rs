@@ -43,7 +43,8 @@ pub struct SaleOptions {
     /// The ERP's tax for a rate in percent, such as 21=14, or for a rate in one country, such as
     /// ES:21=57; may be repeated. EU:0 is for tax-free orders of businesses in the EU, and EXPORT:0
     /// for those to other countries. IN:9+9 names a group for two taxes on one line. Default: the
-    /// only sales tax with this rate, unless that is 0.
+    /// only sales tax with this rate, or the only one in Odoo's fiscal position for the order's
+    /// country. The rate 0 has no default.
     #[arg(long = "tax", value_name = "[COUNTRY:]RATE=ID")]
     #[serde(skip_serializing_if = "Vec::is_empty", with = "Named")]
     pub taxes: Vec<Named>,

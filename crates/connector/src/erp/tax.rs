@@ -1,5 +1,6 @@
-//! Matches an order's tax rates to the ERP's taxes. If several match, an operator chooses, in
-//! general or per country: six countries use 21 %, and each needs its own tax.
+//! Matches an order's tax rates to the ERP's taxes. Seven countries use 21 %, and each needs its own
+//! tax. If several match, the ERP may know which of them is for the order's country. Otherwise an
+//! operator chooses, in general or per country.
 //!
 //! A configured tax is used or reported, never replaced by another.
 //!
@@ -37,6 +38,9 @@ pub struct Tax {
     pub rate: Decimal,
     /// Whether prices include it.
     pub included: bool,
+    /// Whether the ERP itself applies it to consumers in the order's country. That decides only
+    /// where no choice and no single tax does.
+    pub is_for_destination: bool,
     /// The country in its name, as in Odoo's One Stop Shop taxes (`21.0% ES VAT`). It can raise an
     /// issue, but never selects a tax.
     country: Option<String>,
@@ -57,6 +61,7 @@ impl Tax {
             name,
             rate: rate.normalize(),
             included,
+            is_for_destination: false,
             country,
             rates: vec![rate.normalize()],
         }
@@ -274,13 +279,9 @@ impl<'a> TaxResolver<'a> {
             0 => Err(why_not_singly),
             1 => Ok(groups),
             _ => {
-                let options: Vec<String> = groups
-                    .iter()
-                    .map(|group| as_option(group, self.country))
-                    .collect();
                 let detail = format!(
                     "the ERP has several matching groups of taxes; choose one: {}",
-                    options.join(", ")
+                    as_options(&groups, self.country)
                 );
                 Err(self.unmapped(rates, None, detail))
             }
@@ -342,10 +343,18 @@ pub(super) fn choose(choices: &mut Vec<Named>, choice: Named) {
     choices.push(choice);
 }
 
-/// The taxes that can be chosen for `name`, such as `DE:19`.
+/// The taxes that can be chosen for `name`, such as `DE:19`. Those that are named after another
+/// country are offered only if there is no other.
 #[must_use]
 pub fn candidates(taxes: &[Tax], name: &str) -> Vec<Candidate> {
-    with_rates(taxes, &rates_in(name).unwrap_or_default())
+    let country = key(name).0.filter(|scope| is_country(scope));
+
+    let mut matching = with_rates(taxes, &rates_in(name).unwrap_or_default());
+    if !matching.iter().all(|tax| tax.is_foreign(country)) {
+        matching.retain(|tax| !tax.is_foreign(country));
+    }
+
+    matching
         .into_iter()
         .map(|tax| Candidate {
             target: tax.id.to_string(),
@@ -354,7 +363,8 @@ pub fn candidates(taxes: &[Tax], name: &str) -> Vec<Candidate> {
         .collect()
 }
 
-/// The most specific choice, or else the only tax of the rate. The error says what to choose.
+/// The most specific choice, or else the only tax of the rate, or else the only one of them that is
+/// for the order's country. The error says what to choose.
 fn of_rate<'a>(
     taxes: &'a [Tax],
     (rate, exemption): Wanted,
@@ -369,39 +379,61 @@ fn of_rate<'a>(
     if let Some(choice) = scopes.find_map(|scope| chosen(choices, scope, &[rate])) {
         return configured(taxes, choice).map(Some);
     }
+
     let matching = with_rates(taxes, &[rate]);
-    let options = |scope| {
-        matching
-            .iter()
-            .map(|tax| as_option(tax, scope))
-            .collect::<Vec<_>>()
-            .join(", ")
-    };
-    match matching.as_slice() {
-        [] => Ok(None),
-        _ if exemption == Some(EU_SCOPE) => Err(format!(
-            "a tax-free sale to a business in the EU belongs in the VAT return; choose its tax: {}",
-            options(exemption)
-        )),
-        // A zero tax states a legal reason, which is never guessed.
-        _ if rate.is_zero() => Ok(None),
-        // Odoo's One Stop Shop may have 13 % for Greece only, although Austria also uses it.
-        [tax] if tax.is_foreign(country) => Err(format!(
-            "the only matching tax is named after another country; create one for {}, or choose it explicitly: {}",
-            country.unwrap_or_default(),
-            options(country)
-        )),
-        [tax] => Ok(Some(tax)),
-        _ => {
-            let alone = country
-                .map(|country| format!("; for {country} only, use --tax {country}:{rate}=ID"));
-            let each = options(None);
-            let alone = alone.unwrap_or_default();
-            Err(format!(
-                "the ERP has several matching taxes; choose one: {each}{alone}"
-            ))
-        }
+    if matching.is_empty() {
+        return Ok(None);
     }
+    if exemption == Some(EU_SCOPE) {
+        return Err(format!(
+            "a tax-free sale to a business in the EU belongs in the VAT return; choose its tax: {}",
+            as_options(&matching, exemption)
+        ));
+    }
+
+    // A zero tax states a legal reason, which is never guessed.
+    if rate.is_zero() {
+        return Ok(None);
+    }
+
+    // Odoo's One Stop Shop may have 13 % for Greece only, although Austria also uses it.
+    if let [only] = matching.as_slice()
+        && !only.is_foreign(country)
+    {
+        return Ok(Some(*only));
+    }
+
+    let mut for_destination = matching.clone();
+    for_destination.retain(|tax| tax.is_for_destination);
+    if let [only] = for_destination.as_slice() {
+        return Ok(Some(*only));
+    }
+
+    Err(ask_for_choice(matching, rate, country))
+}
+
+/// Offers a choice only for the order's country, because a general one would also decide for every
+/// other country that has this rate.
+fn ask_for_choice(mut matching: Vec<&Tax>, rate: Decimal, country: Option<&str>) -> String {
+    matching.retain(|tax| !tax.is_foreign(country));
+
+    if matching.is_empty() {
+        let country = country.unwrap_or_default();
+        return format!(
+            "each tax of {rate} % in the ERP is named after another country; create one for \
+             {country}, and choose it with --tax {country}:{rate}=ID"
+        );
+    }
+
+    format!(
+        "the ERP has several matching taxes; choose one: {}",
+        as_options(&matching, country)
+    )
+}
+
+fn as_options(taxes: &[&Tax], scope: Option<&str>) -> String {
+    let options: Vec<String> = taxes.iter().map(|tax| as_option(tax, scope)).collect();
+    options.join(", ")
 }
 
 /// The option that selects this tax.
@@ -424,13 +456,24 @@ pub fn problems(
         .iter()
         .filter_map(|choice| configured(taxes, choice).err())
         .collect();
-    let at_home = standard_rate.and_then(|rate| of_rate(taxes, (rate, None), home, choices).err());
+    let at_home = standard_rate.and_then(|rate| open_choice(taxes, choices, rate, home));
     problems.extend(at_home.filter(|problem| !problems.contains(problem)));
     problems
 }
 
-/// The choices still to be made: one message per rate that several taxes share, and one for
-/// tax-free orders.
+/// What an operator has to choose before an order to this country can have this rate.
+#[must_use]
+pub fn open_choice(
+    taxes: &[Tax],
+    choices: &[Named],
+    rate: Decimal,
+    country: Option<&str>,
+) -> Option<String> {
+    of_rate(taxes, (rate, None), country, choices).err()
+}
+
+/// The choices still to be made in an ERP that does not know the countries of its taxes: one message
+/// per rate that several taxes share, and one for tax-free orders.
 #[must_use]
 pub fn choices(taxes: &[Tax], choices: &[Named]) -> Vec<String> {
     let rates: BTreeSet<Decimal> = taxes
@@ -486,7 +529,7 @@ mod tests {
     use rust_decimal::Decimal;
     use serde_json::{Value, json};
 
-    use super::{Tax, TaxResolver, check, choices, of_rate, problems};
+    use super::{Tax, TaxResolver, candidates, check, choices, of_rate, problems};
     use crate::Failure;
     use crate::erp::options::Named;
 
@@ -556,6 +599,48 @@ mod tests {
             );
             let tax = tax.map(|tax| tax.map(|tax| tax.id)).map_err(drop);
             assert_eq!(tax, found, "{rate} {exemption:?} {country:?} {choices:?}");
+        }
+    }
+
+    #[test]
+    fn the_tax_for_the_destination_decides_only_where_nothing_else_does() {
+        for (rate, country, for_destination, choices, found) in [
+            (21, "NL", &[58][..], &[][..], Ok(Some(58))),
+            (19, "DE", &[18, 17], &[], Ok(Some(18))),
+            (13, "AT", &[73], &[], Ok(Some(73))),
+            // A choice and the only tax of a rate come first.
+            (21, "NL", &[58], &["21=14"], Ok(Some(14))),
+            (21, "NL", &[58], &["NL:21=99"], Err(())),
+            (12, "NL", &[58], &[], Ok(Some(17))),
+            // Nothing is guessed.
+            (21, "NL", &[14, 58], &[], Err(())),
+            (21, "NL", &[17], &[], Err(())),
+            (0, "NL", &[10], &[], Ok(None)),
+        ] {
+            let mut taxes = taxes();
+            for tax in &mut taxes {
+                tax.is_for_destination = for_destination.contains(&tax.id);
+            }
+
+            let wanted = (Decimal::from(rate), None);
+            let tax = of_rate(&taxes, wanted, Some(country), &named(choices));
+            let tax = tax.map(|tax| tax.map(|tax| tax.id)).map_err(drop);
+            assert_eq!(tax, found, "{rate} {country} {choices:?}");
+        }
+    }
+
+    #[test]
+    fn the_taxes_of_other_countries_are_not_offered() {
+        let taxes = taxes();
+
+        let question = of_rate(&taxes, (21.into(), None), Some("NL"), &[]).unwrap_err();
+        let options = "choose one: --tax NL:21=14 ('21%'), --tax NL:21=58 ('21.0% NL VAT')";
+        assert!(question.ends_with(options), "{question}");
+
+        for (name, expected) in [("NL:21", "14 58"), ("21", "14 57 58"), ("AT:13", "73")] {
+            let offered = candidates(&taxes, name);
+            let ids: Vec<String> = offered.into_iter().map(|tax| tax.target).collect();
+            assert_eq!(ids.join(" "), expected, "{name}");
         }
     }
 
@@ -669,7 +754,7 @@ mod tests {
             with(&["19=18", "7=99"]),
             ["--tax 7=99 names no active sales tax of the ERP; choose another"]
         );
-        assert!(with(&[])[0].contains("choose one: --tax 19=18 ('19%')"));
+        assert!(with(&[])[0].contains("choose one: --tax DE:19=18 ('19%')"));
     }
 
     #[test]

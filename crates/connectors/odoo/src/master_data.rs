@@ -37,7 +37,7 @@ pub(crate) struct MasterData {
 impl MasterData {
     /// Reads the master data for an order that has no sale yet.
     pub(crate) async fn fetch(session: &Session<'_>, order: &Order) -> Result<MasterData, Failure> {
-        let catalogue = Catalogue::fetch(&session.api).await?;
+        let catalogue = Catalogue::for_order(session, order).await?;
         let products = products::of_order(session, order).await?;
         let units = Units::fetch(session, order, products::unit_ids(&products)).await?;
         let roles = bundle::roles(session, order, &products).await?;

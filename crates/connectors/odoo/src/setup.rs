@@ -1,8 +1,8 @@
 //! `erp check`: compares Odoo's master data and settings with the connection's options, so that an
 //! operator finds a mistake before the first order does.
 //!
-//! A *problem* would make orders fail, and fails the check. *Advice* concerns only some orders, or is
-//! a matter of taste.
+//! A *problem* would make orders fail, and fails the check. *Advice* is what else this shop has
+//! to do.
 
 use connector::Failure;
 use connector::erp::value;

@@ -91,8 +91,6 @@ on_postgres! {
 
     async fn a_tax_free_invoice_is_posted_once_its_reason_is_known(world: World) {
         let mut shop = Shop::with_german_books(&world);
-        let warning = shop.connect(&[]);
-        assert!(warning.contains("--tax EXPORT:0=ID"), "{warning}");
 
         // Two exports wait for the same setting. The refund of one is drafted before that is made.
         shop.begin_tax_free_order("CH");

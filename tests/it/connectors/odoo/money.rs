@@ -278,8 +278,7 @@ async fn tax_is_chosen_by_country() {
             "items": [{"sku": "ABC", "qty": 1, "total": "12.10", "taxes": [{"rate": rate}]}]})
     };
     let open = sales::gateway(&connection(&odoo, r#"{"database":"shop"}"#));
-    let said = "item 1: the ERP has several matching taxes; choose one: --tax 21=21 ('21%'), --tax 21=22 ('21.0% ES VAT'), \
-        --tax 21=23 ('21.0% NL VAT'); for SK only, use --tax SK:21=ID";
+    let said = "item 1: the ERP has several matching taxes; choose one: --tax SK:21=21 ('21%')";
     let missing = Source::Tax("SK:21".to_owned());
     let unmapped = Failure::Unmapped {
         missing,

@@ -58,7 +58,7 @@ pub(super) async fn master_data(
     }
 
     let units = Units::fetch(session, order, products::unit_ids(&products)).await?;
-    let catalogue = Catalogue::fetch(&session.api).await?;
+    let catalogue = Catalogue::for_order(session, order).await?;
     Ok(MasterData {
         catalogue,
         products,

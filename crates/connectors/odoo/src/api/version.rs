@@ -14,12 +14,15 @@ use rust_decimal::Decimal;
 use serde_json::{Map, Value, json};
 
 use super::{Api, Cached};
-use crate::record::{PAYMENT, PRICE_DIGITS, PRODUCT, SALE, SALE_LINE, STOCK_MOVE, decimal};
+use crate::record::{
+    PAYMENT, PRICE_DIGITS, PRODUCT, SALE, SALE_LINE, STOCK_MOVE, decimal, id_list, ids, linked_id,
+};
 
 const OLDEST: u32 = 17;
 const NEWEST_TESTED: u32 = 19;
 
 const FISCAL_POSITION: &str = "account.fiscal.position";
+const TAX_PAIR: &str = "account.fiscal.position.tax";
 const UNIT: &str = "uom.uom";
 
 /// A field of Odoo 19 that an older version has under another name, or not at all.
@@ -223,6 +226,24 @@ impl Api {
             .into_iter()
             .map(with_digits)
             .collect())
+    }
+
+    /// The ids of the taxes that belong to the fiscal positions which match a domain. Before Odoo 19
+    /// a position has pairs of a tax and its replacement.
+    pub(crate) async fn taxes_of_positions(&self, domain: Value) -> Result<Vec<i64>, Failure> {
+        if self.field(FISCAL_POSITION, "is_domestic").await?.is_some() {
+            let positions = self.search(FISCAL_POSITION, domain, &["tax_ids"]).await?;
+            let taxes = positions.iter().flat_map(|one| id_list(one, "tax_ids"));
+            return Ok(taxes.collect());
+        }
+
+        let positions = self.search(FISCAL_POSITION, domain, &["id"]).await?;
+        let of_positions = json!([["position_id", "in", ids(&positions)]]);
+        let pairs = self
+            .search(TAX_PAIR, of_positions, &["tax_dest_id"])
+            .await?;
+        let taxes = pairs.iter().filter_map(|one| linked_id(one, "tax_dest_id"));
+        Ok(taxes.collect())
     }
 
     /// Whether `is_company` stays as we import it. Odoo 20 derives it from the VAT number.

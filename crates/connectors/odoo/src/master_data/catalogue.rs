@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use connector::Failure;
 use connector::erp::options::Named;
-use connector::erp::tax::{self, Tax, TaxResolver};
+use connector::erp::tax::{Tax, TaxResolver};
 use connector::erp::value;
 use connector::outcome::shortened;
+use ledger::tax::country;
 use model::json::Json;
 use model::order::Order;
 use serde_json::{Value, json};
@@ -14,6 +15,7 @@ use serde_json::{Value, json};
 use crate::api::Api;
 use crate::options::Options;
 use crate::record::{decimal, id_list, is_set, linked_name};
+use crate::session::Session;
 
 /// A price list, which determines the currency of a sale.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +43,52 @@ impl Catalogue {
             taxes,
             pricelists: pricelists.iter().filter_map(read_pricelist).collect(),
         })
+    }
+
+    /// The catalogue for the lines of one order. Most orders need no look at the fiscal positions.
+    pub(crate) async fn for_order(
+        session: &Session<'_>,
+        order: &Order,
+    ) -> Result<Catalogue, Failure> {
+        let mut catalogue = Catalogue::fetch(&session.api).await?;
+
+        if catalogue.leaves_tax_open(order, session.options) {
+            catalogue
+                .set_destination(&session.api, country(order))
+                .await?;
+        }
+        Ok(catalogue)
+    }
+
+    fn leaves_tax_open(&self, order: &Order, options: &Options) -> bool {
+        let resolver = self.resolver(order, options);
+        let mut lines = order.items.iter();
+        lines.any(|line| matches!(resolver.of_line(line), Err(Failure::Unmapped { .. })))
+    }
+
+    /// Marks the taxes of the fiscal position that Odoo applies to every consumer in a country.
+    pub(crate) async fn set_destination(
+        &mut self,
+        api: &Api,
+        country: Option<&str>,
+    ) -> Result<(), Failure> {
+        let Some(country) = country else {
+            return Ok(());
+        };
+
+        let for_consumers = json!([
+            ["country_id.code", "=", country],
+            ["auto_apply", "=", true],
+            ["vat_required", "=", false],
+            ["state_ids", "=", false],
+            ["zip_from", "=", false]
+        ]);
+        let of_position = api.taxes_of_positions(for_consumers).await?;
+
+        for tax in &mut self.taxes {
+            tax.is_for_destination = of_position.contains(&tax.id);
+        }
+        Ok(())
     }
 
     /// What finds the taxes for the lines of an order.
@@ -93,8 +141,8 @@ impl Catalogue {
         }
     }
 
-    /// The ambiguities that an operator still has to resolve.
-    pub(crate) fn choices(&self, options: &Options) -> Vec<String> {
+    /// The price lists among which an operator still has to choose.
+    pub(crate) fn pricelist_choices(&self, options: &Options) -> Vec<String> {
         let currencies: BTreeSet<&str> = self
             .pricelists
             .iter()
@@ -104,7 +152,6 @@ impl Catalogue {
         currencies
             .into_iter()
             .filter_map(|currency| self.pricelist(currency, options).err())
-            .chain(tax::choices(&self.taxes, &options.sales.taxes))
             .collect()
     }
 }

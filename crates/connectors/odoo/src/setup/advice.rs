@@ -1,48 +1,63 @@
-//! Advice on a setup: what only some orders need, or what is a matter of taste.
+//! Advice on a setup: what this shop still has to do, although its first order may succeed.
+//!
+//! A chart of accounts has dozens of rates and countries that a shop never charges. So the advice
+//! covers only what an option or a product uses. Another rate gets its issue with its first order.
 
 use std::collections::BTreeSet;
 
 use connector::Failure;
-use connector::erp::options::Named;
+use connector::erp::tax::{self, Tax};
 use rust_decimal::Decimal;
 use serde_json::json;
 
 use super::{bookkeeping, revenue_accounts};
 use crate::api::records;
 use crate::master_data::catalogue::Catalogue;
-use crate::master_data::company;
+use crate::master_data::{company, fiscal_position};
 use crate::options::Options;
 use crate::record::PRODUCT;
 use crate::session::Session;
 
-/// All advice, as sentences for an operator.
+/// All advice, the most important first. Each sentence has one remedy.
 pub(crate) async fn advice(session: &Session<'_>) -> Result<Vec<String>, Failure> {
+    // What concerns every order.
     let mut advice = session.api.version_advice().await?;
     advice.extend(on_companies(session).await?);
-    advice.extend(open_choices(session).await?);
 
-    if !has_product_for("rounding", session.options) {
-        let text = "set a product for rounding lines with --rounding-sku; without one, an order \
-                    needs attention whenever the ERP rounds it differently from the shop";
-        advice.push(text.to_owned());
-    }
+    // What keeps some orders out of Odoo.
+    advice.extend(open_choices(session).await?);
     if !has_product_for("shipping", session.options) {
         let text = "set a product for shipping with --shipping-sku; without one, orders with \
                     shipping are rejected";
         advice.push(text.to_owned());
     }
-
-    advice.extend(bookkeeping::advice(session).await?);
-    advice.extend(revenue_accounts::advice(session).await?);
-
-    let company = company::read(session).await?;
-    if company.text("tax_calculation_rounding_method") == Some("round_globally") {
-        let text = "Odoo rounds tax once per order; if the shop rounds it per line, the two can \
-                    differ by a cent: in Invoicing > Configuration > Settings, set Rounding Method \
-                    to 'Round per Line'";
+    if !has_product_for("rounding", session.options) {
+        let text = "set a product for rounding lines with --rounding-sku; without one, an order \
+                    needs attention whenever the ERP rounds it differently from the shop";
         advice.push(text.to_owned());
     }
+
+    // What puts revenue on a wrong account, or holds an invoice back.
+    advice.extend(revenue_accounts::advice(session).await?);
+    advice.extend(fiscal_position::advice(session).await?);
+    advice.extend(bookkeeping::delays(session).await?);
+
+    // What leaves a detail wrong: a date, a language or a cent.
+    advice.extend(bookkeeping::details(session).await?);
+    advice.extend(on_rounding_method(session).await?);
     Ok(advice)
+}
+
+async fn on_rounding_method(session: &Session<'_>) -> Result<Option<String>, Failure> {
+    let company = company::read(session).await?;
+    if company.text("tax_calculation_rounding_method") != Some("round_globally") {
+        return Ok(None);
+    }
+
+    let text = "Odoo rounds tax once per order; if the shop rounds it per line, the two can differ \
+                by a cent: in Invoicing > Configuration > Settings, set Rounding Method to 'Round \
+                per Line'";
+    Ok(Some(text.to_owned()))
 }
 
 fn has_product_for(line_kind: &str, options: &Options) -> bool {
@@ -62,60 +77,48 @@ async fn on_companies(session: &Session<'_>) -> Result<Option<String>, Failure> 
     Ok((count > 1).then(|| {
         format!(
             "the API user has {count} companies; orders, taxes and stock are those of its default \
-             company, '{name}'"
+             company, '{name}': if that is the wrong one, change it in the user's settings"
         )
     }))
 }
 
-/// The taxes and price lists among which an operator has to choose.
-///
-/// A chart of accounts has many rates that a shop never charges. So taxes are listed only for the
-/// rates that a product or an option has.
+/// The price lists among which an operator has to choose, and the taxes for the rates that products
+/// have in the company's own country.
 async fn open_choices(session: &Session<'_>) -> Result<Vec<String>, Failure> {
+    let options = session.options;
     let mut catalogue = Catalogue::fetch(&session.api).await?;
-    catalogue.taxes.retain(|tax| !tax.is_group());
-    if session.options.seller_charges_no_tax {
-        catalogue.taxes.clear();
+
+    let mut choices = catalogue.pricelist_choices(options);
+    if options.seller_charges_no_tax {
+        return Ok(choices);
     }
 
-    let mut rates: BTreeSet<Decimal> = catalogue.taxes.iter().map(|tax| tax.rate).collect();
-    rates.remove(&Decimal::ZERO);
+    let company = company::read(session).await?;
+    let home = company.text("country_code");
+    catalogue.set_destination(&session.api, home).await?;
 
-    let mut unused_rates = Vec::new();
+    let taxes = &catalogue.taxes;
+    let rates: BTreeSet<Decimal> = taxes.iter().map(|tax| tax.rate).collect();
     for rate in rates {
-        let taxes: Vec<i64> = catalogue
-            .taxes
-            .iter()
-            .filter(|tax| tax.rate == rate)
-            .map(|tax| tax.id)
-            .collect();
-        if taxes.len() > 1 && !uses_any(session, &taxes).await? {
-            catalogue.taxes.retain(|tax| tax.rate != rate);
-            unused_rates.push(rate.to_string());
+        if let Some(choice) = tax::open_choice(taxes, &options.sales.taxes, rate, home)
+            && has_product_at(session, taxes, rate).await?
+        {
+            choices.push(choice);
         }
-    }
-
-    let mut choices = catalogue.choices(session.options);
-    if !unused_rates.is_empty() {
-        choices.push(format!(
-            "no product has a tax of {} %; if an order does, the desk asks which one is meant",
-            unused_rates.join(", ")
-        ));
     }
     Ok(choices)
 }
 
-/// Whether an option or a product has one of these taxes.
-async fn uses_any(session: &Session<'_>, taxes: &[i64]) -> Result<bool, Failure> {
-    let chosen = &session.options.sales.taxes;
-    let is_chosen = chosen
-        .iter()
-        .any(|Named(_, id)| taxes.contains(&i64::from(*id)));
-    if is_chosen {
-        return Ok(true);
-    }
+/// Whether a product has a tax of this rate.
+async fn has_product_at(
+    session: &Session<'_>,
+    taxes: &[Tax],
+    rate: Decimal,
+) -> Result<bool, Failure> {
+    let of_rate = taxes.iter().filter(|tax| tax.rate == rate);
+    let ids: Vec<i64> = of_rate.map(|tax| tax.id).collect();
 
-    let query = json!({"domain": [["taxes_id", "in", taxes]], "fields": ["id"], "limit": 1});
+    let query = json!({"domain": [["taxes_id", "in", ids]], "fields": ["id"], "limit": 1});
     let reply = session.api.call_read_only(PRODUCT, "search_read", &query);
     Ok(!records(reply.await?, PRODUCT)?.is_empty())
 }

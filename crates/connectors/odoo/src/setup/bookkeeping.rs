@@ -2,11 +2,10 @@
 
 use connector::Failure;
 use connector::erp::bookkeeping::InvoiceWhen;
-use connector::erp::tax::tax_free_scopes;
 use serde_json::json;
 
 use crate::api::{Api, records};
-use crate::master_data::{company, fiscal_position, locale};
+use crate::master_data::{company, locale};
 use crate::record::{PRODUCT, ids};
 use crate::rights;
 use crate::session::Session;
@@ -57,32 +56,10 @@ pub(super) async fn problems(session: &Session<'_>) -> Result<Vec<String>, Failu
     Ok(problems)
 }
 
-/// What would delay or stop some invoices, or misdate bookings.
-pub(super) async fn advice(session: &Session<'_>) -> Result<Vec<String>, Failure> {
-    let sales = &session.options.sales;
+/// What would delay some invoices.
+pub(super) async fn delays(session: &Session<'_>) -> Result<Vec<String>, Failure> {
     let invoice = session.options.bookkeeping.invoice;
-    let mut advice = fiscal_position::advice(session).await?;
-
-    let makes_bookings = invoice.is_some() || !sales.journals.is_empty();
-    if makes_bookings && sales.time_zone.is_none() {
-        let text = "set the shop's --time-zone; without it, bookings get the date in UTC";
-        advice.push(text.to_owned());
-    }
-
-    if invoice.is_some() {
-        advice.extend(on_tax_free_orders(session).await?);
-    }
-
-    advice.extend(on_language(session).await?);
-
-    if invoice == Some(InvoiceWhen::Paid)
-        && let Some(codes) = invoiced_on_delivery(&session.api, "consu").await?
-    {
-        advice.push(format!(
-            "invoicing on payment needs the invoicing policy 'Ordered quantities'; orders with \
-             other products, such as {codes}, are invoiced when they have shipped"
-        ));
-    }
+    let mut advice = Vec::new();
 
     if invoice.is_some()
         && let Some(codes) = invoiced_on_delivery(&session.api, "service").await?
@@ -92,6 +69,31 @@ pub(super) async fn advice(session: &Session<'_>) -> Result<Vec<String>, Failure
              quantity; set their invoicing policy to 'Ordered quantities'"
         ));
     }
+
+    if invoice == Some(InvoiceWhen::Paid)
+        && let Some(codes) = invoiced_on_delivery(&session.api, "consu").await?
+    {
+        advice.push(format!(
+            "invoicing on payment needs the invoicing policy 'Ordered quantities'; orders with \
+             other products, such as {codes}, are invoiced when they have shipped"
+        ));
+    }
+    Ok(advice)
+}
+
+/// What would give a booking the wrong date, or an invoice the wrong language.
+pub(super) async fn details(session: &Session<'_>) -> Result<Vec<String>, Failure> {
+    let sales = &session.options.sales;
+    let mut advice = Vec::new();
+
+    let makes_bookings =
+        session.options.bookkeeping.invoice.is_some() || !sales.journals.is_empty();
+    if makes_bookings && sales.time_zone.is_none() {
+        let text = "set the shop's --time-zone; without it, bookings get the date in UTC";
+        advice.push(text.to_owned());
+    }
+
+    advice.extend(on_language(session).await?);
     Ok(advice)
 }
 
@@ -111,32 +113,6 @@ async fn on_language(session: &Session<'_>) -> Result<Option<String>, Failure> {
 
     Ok(Some(format!(
         "warning: --default-language {language} has no effect; activate that language in Odoo"
-    )))
-}
-
-/// Names the kinds of tax-free order whose invoice would have no known reason.
-async fn on_tax_free_orders(session: &Session<'_>) -> Result<Option<String>, Failure> {
-    let chosen = tax_free_scopes(&session.options.sales.taxes);
-    let is_chosen_for_all = chosen.iter().any(String::is_empty);
-    if is_chosen_for_all || session.options.seller_charges_no_tax {
-        return Ok(None);
-    }
-
-    let company = company::read(session).await?;
-    let missing: Vec<String> = ["EU", "EXPORT"]
-        .into_iter()
-        .chain(company.text("country_code"))
-        .filter(|scope| !chosen.iter().any(|known| known == scope))
-        .map(|scope| format!("--tax {scope}:0=ID"))
-        .collect();
-    if missing.is_empty() {
-        return Ok(None);
-    }
-
-    Ok(Some(format!(
-        "the invoice of a tax-free order stays a draft until its reason is known; if you have such \
-         orders, set {}; if you never charge tax, set --seller-charges-no-tax",
-        missing.join(", ")
     )))
 }
 

@@ -12,7 +12,10 @@ type Fields = &'static [(&'static str, &'static str)];
 
 const REQUIRED: Fields = &[
     ("account.account", "account_type tax_ids"),
-    ("account.fiscal.position", "auto_apply country_id tax_ids"),
+    (
+        "account.fiscal.position",
+        "auto_apply country_id name state_ids tax_ids vat_required zip_from",
+    ),
     (
         "account.fiscal.position.account",
         "account_dest_id account_src_id position_id",

@@ -15,8 +15,10 @@ use crate::session::Session;
 
 /// Fails with a numbered list of all problems.
 pub(super) async fn check(session: &Session<'_>) -> Result<(), Failure> {
-    let catalogue = Catalogue::fetch(&session.api).await?;
     let company = company::read(session).await?;
+    let home = company.text("country_code");
+    let mut catalogue = Catalogue::fetch(&session.api).await?;
+    catalogue.set_destination(&session.api, home).await?;
 
     let mut problems = of_taxes(session.options, &catalogue, &company);
     problems.extend(of_pricelists(session.options, &catalogue, &company));
