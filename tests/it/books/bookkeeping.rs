@@ -321,6 +321,7 @@ on_both_databases! {
                 account: "8400".to_owned(),
                 product: "SHIPPING".to_owned(),
                 can_be_moved,
+                remedy: "create a service for 7 %".to_owned(),
             }];
             sale
         };
@@ -337,7 +338,7 @@ on_both_databases! {
 
         let operator = Operator::new(&world).await;
         let list = operator.page("/desk/issues").await;
-        assert!(list.contains("at 7 % would be booked on") && list.contains("--accept-revenue-account 7"), "{list}");
+        assert!(list.contains("at 7 % would be booked on") && list.contains("In the ERP, create a service for 7 %."), "{list}");
         assert!(list.contains("<summary>Details for your administrator") && !list.contains("Details: "), "{list}");
         let page = operator.page(&format!("/desk/orders/{}", first.id)).await;
         for part in ["a setting of the connection", "Checked: net sale, goods, permission to ship.", "Not checked: tax, net paid."] {

@@ -144,6 +144,8 @@ pub struct Odoo {
     /// Whether its revenue accounts belong to rates, as in a German chart of accounts. It then also
     /// has the products BOOK and SHIP7, whose tax is 7 %.
     pub ties_accounts_to_rates: bool,
+    /// The account with which the fiscal position for the Netherlands replaces the domestic ones.
+    pub dutch_account: Option<u32>,
     /// The id of every customer's payment terms. Those with the id 2 have an early-payment discount.
     pub payment_terms: Option<u32>,
 }
@@ -372,7 +374,8 @@ impl Odoo {
             "res.partner" => return self.find_customers(&domain[0]),
             "account.payment.term" => json!([{"id": 2}]),
             "account.fiscal.position" => return revenue::fiscal_positions(domain),
-            "account.fiscal.position.account" => revenue::replaced_accounts(),
+            "account.fiscal.position.account" => revenue::replaced_accounts(self),
+            "account.fiscal.position.tax" => return revenue::replaced_taxes(domain),
             "product.product" if self.ties_accounts_to_rates => return revenue::products(domain),
             "product.product" => json!([
                 product(1, "ABC"), product(2, "TEE"), product(3, "TWICE"), product(4, "TWICE"), product(5, "SHIP"),
@@ -502,7 +505,7 @@ impl Odoo {
         {
             return Some(format!("'{date}' does not seem to be a valid date"));
         }
-        if !["", "CH", "DE", "SK"].contains(&country) {
+        if !["", "CH", "DE", "NL", "SK"].contains(&country) {
             return Some(format!(
                 "No matching record found for name '{country}' in field 'Country'"
             ));

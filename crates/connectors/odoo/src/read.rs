@@ -34,7 +34,7 @@ mod taxes;
 mod tests;
 
 use documents::DocumentRecords;
-pub(crate) use documents::{DocumentRow, OdooDocument};
+pub(crate) use documents::{DocumentRow, OdooDocument, Repair};
 use domain::Domain;
 use goods::Transfers;
 use head::SaleHead;
@@ -210,7 +210,7 @@ impl Page {
             .flat_map(|head| self.documents.of(head, session.tenant))
             .filter(OdooDocument::is_new_draft_of_sale)
             .collect();
-        self.documents.better_places = requests::better_places(session, &drafts).await?;
+        self.documents.repairs = requests::repairs(session, &drafts).await?;
         Ok(())
     }
 

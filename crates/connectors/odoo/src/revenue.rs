@@ -18,6 +18,10 @@ use crate::options::Options;
 use crate::record::{PRODUCT, figure, id_list, linked_id};
 use crate::session::Session;
 
+mod remedy;
+
+pub(crate) use remedy::Remedy;
+
 /// What decides where the revenue of a document's row is booked.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Revenue {

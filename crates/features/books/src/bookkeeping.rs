@@ -29,9 +29,9 @@ use order_service::orders::rows::payment::PaymentRow;
 use order_service::orders::rows::{refund, shipment};
 use order_service::outbox::{Kind, State};
 use rust_decimal::Decimal;
-use sha2::{Digest, Sha256};
 
-use super::{digest_input, tax_issues};
+use super::digest_input::{self, digest};
+use super::tax_issues;
 
 /// The kind of the message that carries a [`BookkeepingRequest`].
 const BOOKKEEPING: Kind = Kind::Erp(MessageType::BookkeepingDue);
@@ -214,10 +214,6 @@ pub fn request(
         sends_documents: options.sends_documents,
         figures: digest(&figures),
     }
-}
-
-fn digest(text: &str) -> String {
-    hex::encode(&Sha256::digest(text)[..16])
 }
 
 /// The issues that tell staff what the service has left to them: at most one about the documents,

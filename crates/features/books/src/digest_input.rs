@@ -13,6 +13,12 @@ use ledger::sale::{
 };
 use model::body::Body;
 use rust_decimal::Decimal;
+use sha2::{Digest, Sha256};
+
+/// What is stored in place of a text.
+pub(super) fn digest(text: &str) -> String {
+    hex::encode(&Sha256::digest(text)[..16])
+}
 
 /// A missing step of the bookkeeping.
 pub(super) fn of_step(step: &Booking) -> String {
@@ -216,6 +222,7 @@ impl Input for UntaxedRevenue {
     }
 }
 
+/// The remedy is left out, because no booking depends on it.
 impl Input for MisplacedRevenue {
     fn input(&self) -> String {
         record(
@@ -393,6 +400,7 @@ mod tests {
                 account: "4400".to_owned(),
                 product: "Tea".to_owned(),
                 can_be_moved: false,
+                remedy: "map it".to_owned(),
             }],
             has_cash_rounding: false,
         };

@@ -10,6 +10,7 @@ use order_service::orders::money_issues::format_money;
 use rust_decimal::Decimal;
 
 use super::advice::AdviceText;
+use super::digest_input::digest;
 
 /// A sentence with the figures of a difference in tax.
 pub(super) fn state_figures(difference: &Difference, ledger: &Ledger) -> Option<String> {
@@ -195,25 +196,23 @@ fn issue_of_setting(setting: &MissingSetting) -> Issue {
                 .value("no reason is known why some orders are free of tax")
                 .detail(&format!(
                     "Run 'erp change' with --tax {rate}=ID, or with --seller-charges-no-tax if \
-                     you never charge tax. 'erp check' lists the taxes of 0 %"
+                     you never charge tax. Open the tax of 0 % for such orders in the ERP: its ID \
+                     is the last number in the address bar"
                 ))
         }
+        // One remedy can mend two rates, and one rate can need two remedies.
         MissingSetting::RevenueAccount {
             rate,
             product,
             account,
+            remedy,
         } => issue
-            .subject(&format!("revenue-account {rate}"))
+            .subject(&format!("revenue-account {}", digest(remedy)))
             .value(&format!(
                 "revenue of '{product}' at {rate} % would be booked on '{account}', which belongs \
                  to another rate"
             ))
-            .detail(&format!(
-                "Give the product the right account in the ERP, and choose Check again. For \
-                 shipping, fees or discounts, make a product for that rate, and run 'erp change' \
-                 with an option such as --shipping-sku {rate}=CODE. To keep the account, use \
-                 --accept-revenue-account {rate}"
-            )),
+            .detail(&format!("In the ERP, {remedy}. Then choose Check again")),
     }
 }
 
@@ -286,6 +285,22 @@ mod tests {
         let comparison = compare(&ledger, &sale, &ComparisonContext::default());
         let issues = issues_of(&comparison, &ledger);
         issues.iter().map(Issue::text).collect()
+    }
+
+    #[test]
+    fn misplaced_revenue_has_one_issue_for_each_remedy() {
+        let subject = |rate: u32, remedy: &str| {
+            let setting = MissingSetting::RevenueAccount {
+                rate: rate.into(),
+                product: "MUG".to_owned(),
+                account: "8400".to_owned(),
+                remedy: remedy.to_owned(),
+            };
+            issue_of_setting(&setting).subject
+        };
+
+        assert_eq!(subject(20, "map Austria"), subject(10, "map Austria"));
+        assert_ne!(subject(20, "map Austria"), subject(20, "map France"));
     }
 
     #[test]

@@ -73,6 +73,8 @@ pub enum MissingSetting {
         product: String,
         /// The name of the account.
         account: String,
+        /// See [`MisplacedRevenue::remedy`](crate::sale::MisplacedRevenue::remedy).
+        remedy: String,
     },
 }
 
@@ -151,6 +153,7 @@ impl Proof<'_> {
                 rate: row.rate.normalize(),
                 product: row.product.clone(),
                 account: row.account.clone(),
+                remedy: row.remedy.clone(),
             }));
         }
 

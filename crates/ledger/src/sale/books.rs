@@ -153,6 +153,9 @@ pub struct MisplacedRevenue {
     /// Whether today's settings give the row an account that fits its rate, so that
     /// [`Booking::ApplySettings`](crate::booking::Booking::ApplySettings) can move it there.
     pub can_be_moved: bool,
+    /// What an operator does if it cannot be moved, in the ERP's own terms. It begins in lower case,
+    /// and has no full stop.
+    pub remedy: String,
 }
 
 /// How a document has come about.

@@ -379,7 +379,8 @@ fn a_tax_free_invoice_needs_a_reason() {
 
 #[test]
 fn revenue_stays_off_the_account_of_another_rate() {
-    let waits = "MissingSetting(RevenueAccount { rate: 7, product: SHIPPING, account: 8400 })";
+    let waits =
+        "MissingSetting(RevenueAccount { rate: 7, product: SHIPPING, account: 8400, remedy: map })";
 
     for (can_be_moved, expected) in [(false, waits), (true, "apply settings")] {
         let details = DocumentDetails {
@@ -388,6 +389,7 @@ fn revenue_stays_off_the_account_of_another_rate() {
                 account: "8400".to_owned(),
                 product: "SHIPPING".to_owned(),
                 can_be_moved,
+                remedy: "map".to_owned(),
             }],
             ..DocumentDetails::default()
         };

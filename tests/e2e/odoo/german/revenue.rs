@@ -69,7 +69,7 @@ on_postgres! {
 
         shop.buy_and_ship(TEA, 1).await;
         shop.expect_books("15.60 draft 8400/19%+8400/7% | 15.60", &["setting_missing"]);
-        shop.expect_advice(&["'TEA' at 7 %", "Give the product the right account"]).await;
+        shop.expect_advice(&["'TEA' at 7 %", "give the product 'TEA' the tax and the income account of 7 %, if"]).await;
 
         // Odoo reports no change of a product, so the operator chooses *Check again*.
         let account = shop.tenant.odoo.installed("account.1_account_8300");

@@ -141,6 +141,90 @@ async fn with_its_settings_an_invoice_needs_no_correction() {
     }
 }
 
+#[actix_web::test]
+async fn the_fiscal_position_of_the_country_gives_the_tax_unless_one_is_chosen() {
+    for (taxes, missing_field, expected) in [
+        (json!({}), None, ["23", "5"]),
+        // Before Odoo 19, a position keeps its taxes in another way.
+        (json!({}), Some("is_domestic"), ["23", "5"]),
+        (json!({"21": 21}), None, ["21", "4"]),
+    ] {
+        let odoo = german_odoo();
+        odoo.with(|odoo| odoo.missing_field = missing_field);
+        let gateway = gateway(&odoo, &json!({"taxes": taxes}));
+        export(&*gateway, &order("NL", 21)).await;
+
+        let sales = orders(&odoo);
+        let sent = &sales[0]["sent"][0];
+        let found = ["order_line/tax_ids/.id", "fiscal_position_id/.id"].map(|name| &sent[name]);
+        assert_eq!(json!(found), json!(expected), "{taxes} {missing_field:?}");
+    }
+}
+
+/// The different remedies for the misplaced revenue of the only draft.
+async fn remedies(gateway: &dyn Gateway) -> Vec<String> {
+    let references = ["web/1".to_owned()];
+    let sales = gateway.sales(&references).await.expect("it is read");
+    let books = sales[0].books.as_ref().expect("the sale has an invoice");
+
+    let misplaced = books.documents[0].details.misplaced.iter();
+    let mut remedies: Vec<String> = misplaced.map(|row| row.remedy.clone()).collect();
+    remedies.dedup();
+    remedies
+}
+
+#[actix_web::test]
+async fn a_remedy_changes_only_what_belongs_to_the_sales_with_the_problem() {
+    let for_seven = json!({"skus": {"shipping": ["SHIP", "7=SHIP7"]}});
+    let mut other_goods = order("DE", 7);
+    other_goods["items"][0]["sku"] = json!("ABC");
+
+    for (order, options, expected) in [
+        (
+            order("NL", 21),
+            json!({}),
+            "open the fiscal position 'OSS B2C Netherlands'",
+        ),
+        (
+            order("SK", 21),
+            json!({"taxes": {"SK:21": 21}}),
+            "a fiscal position of its own",
+        ),
+        (order("DE", 7), json!({}), "--shipping-sku 7=CODE"),
+        (
+            other_goods,
+            for_seven,
+            "if that is its rate for every buyer in your own country",
+        ),
+    ] {
+        let odoo = german_odoo();
+        let gateway = gateway(&odoo, &options);
+        export(&*gateway, &order).await;
+        invoice(&odoo, &*gateway, &order).await;
+
+        let found = remedies(&*gateway).await;
+        assert!(
+            matches!(&found[..], [only] if only.contains(expected)),
+            "{expected}: {found:?}"
+        );
+    }
+}
+
+#[actix_web::test]
+async fn the_first_invoice_to_a_new_country_is_posted_once_its_position_maps_the_accounts() {
+    let odoo = german_odoo();
+    let gateway = gateway(&odoo, &json!({}));
+    let order = order("NL", 21);
+
+    export(&*gateway, &order).await;
+    let before = invoice(&odoo, &*gateway, &order).await;
+    assert_eq!(before, "draft 8300/23 8400/23");
+
+    odoo.with(|odoo| odoo.dutch_account = Some(8320));
+    let after = invoice(&odoo, &*gateway, &order).await;
+    assert_eq!(after, "posted 8320/23 8320/23");
+}
+
 /// The lines of advice that have this text.
 async fn advice(odoo: &FakeOdoo, options: &Value, text: &str) -> Vec<String> {
     let mut advice = gateway(odoo, options).choices().await.expect("it is read");
@@ -149,33 +233,42 @@ async fn advice(odoo: &FakeOdoo, options: &Value, text: &str) -> Vec<String> {
 }
 
 #[actix_web::test]
-async fn the_check_warns_of_each_rate_on_the_account_of_another() {
-    let warning = |rate: u32, products: &str| {
-        format!(
-            "warning: revenue at {rate} % would be booked on the account of another rate: {products}"
-        )
-    };
+async fn the_check_gives_revenue_on_the_account_of_another_rate_one_remedy() {
+    const ALL: &str = "ABC on '8400 Revenue', BOOK on '8300 Revenue', SHIP on '8400 Revenue'";
     let for_seven = json!({"shipping": ["SHIP", "7=SHIP7"]});
     let odoo = german_odoo();
 
     for (options, expected) in [
-        (json!({}), vec![warning(7, "SHIP on '8400 Revenue'")]),
-        (json!({"acceptRevenueAccounts": ["7"]}), vec![]),
-        (json!({"sellerChargesNoTax": true}), vec![]),
         (
-            json!({"skus": for_seven, "taxes": {"EXPORT:0": 19}}),
-            vec![],
+            json!({}),
+            Some((7, "SHIP on '8400 Revenue'", "create a service")),
         ),
+        (json!({"acceptRevenueAccounts": ["7"]}), None),
+        (json!({"sellerChargesNoTax": true}), None),
+        (json!({"skus": for_seven, "taxes": {"EXPORT:0": 19}}), None),
         (
             json!({"skus": for_seven, "taxes": {"ES:21": 22}}),
-            vec![warning(
-                21,
-                "ABC on '8400 Revenue', BOOK on '8300 Revenue', SHIP on '8400 Revenue'",
-            )],
+            Some((21, ALL, "give this tax of 21 % a fiscal position")),
+        ),
+        (
+            json!({"skus": for_seven, "taxes": {"NL:21": 23}}),
+            Some((21, ALL, "open the fiscal position 'OSS B2C Netherlands'")),
         ),
     ] {
         let found = advice(&odoo, &options, "warning").await;
-        assert_eq!(found, expected, "{options}");
+        assert_eq!(
+            found.len(),
+            usize::from(expected.is_some()),
+            "{options}: {found:?}"
+        );
+
+        if let Some((rate, products, remedy)) = expected {
+            let warning = format!(
+                "warning: revenue at {rate} % would be booked on the account of another rate: \
+                 {products}; {remedy}"
+            );
+            assert!(found[0].starts_with(&warning), "{options}: {found:?}");
+        }
     }
 
     let for_any_rate = FakeOdoo::start();
@@ -183,19 +276,10 @@ async fn the_check_warns_of_each_rate_on_the_account_of_another() {
 }
 
 #[actix_web::test]
-async fn the_check_names_the_missing_reasons_for_tax_free_orders() {
-    let odoo = FakeOdoo::start();
-    let about_reason = "until its reason is known";
+async fn the_check_is_silent_about_rates_and_countries_that_the_shop_does_not_use() {
+    let options = json!({
+        "skus": {"shipping": ["SHIP", "7=SHIP7"], "rounding": "ROUNDING"}, "timeZone": "Europe/Berlin",
+    });
 
-    let found = advice(&odoo, &json!({"taxes": {"EU:0": 18}}), about_reason).await;
-    let missing = "set --tax EXPORT:0=ID, --tax DE:0=ID;";
-    assert!(found[0].contains(missing), "{found:?}");
-
-    for options in [
-        json!({"taxes": {"EU:0": 18, "EXPORT:0": 19, "DE:0": 19}}),
-        json!({"taxes": {"0": 19}}),
-        json!({"sellerChargesNoTax": true}),
-    ] {
-        assert_eq!(advice(&odoo, &options, about_reason).await, [""; 0]);
-    }
+    assert_eq!(advice(&german_odoo(), &options, "").await, [""; 0]);
 }

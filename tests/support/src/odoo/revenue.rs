@@ -10,10 +10,16 @@ use super::{Odoo, text};
 const ABROAD: u32 = 3;
 /// The fiscal position of customers in Germany. As in Odoo 17, no tax belongs to it.
 const DOMESTIC: u32 = 4;
+/// The fiscal position of consumers in the Netherlands, as Odoo's One Stop Shop creates it.
+const NETHERLANDS: u32 = 5;
+/// The only tax of that position.
+const DUTCH_TAX: u32 = 23;
 
 const STANDARD: u32 = 8400;
 const REDUCED: u32 = 8300;
 const TAX_FREE: u32 = 8120;
+/// The account for consumers in other EU countries. It has no default tax.
+const OTHER_COUNTRIES: u32 = 8320;
 
 /// Each account with the id of its default tax.
 const ACCOUNTS: [(u32, u32); 3] = [(STANDARD, 14), (REDUCED, 17), (TAX_FREE, 19)];
@@ -26,27 +32,49 @@ const PRODUCTS: [(u32, &str, u32); 4] = [
     (11, "SHIP7", REDUCED),
 ];
 
+/// Only the first condition of the domain counts.
 pub(super) fn fiscal_positions(domain: &Value) -> Value {
-    let condition = &domain[0];
-    let is_for_tax_free = [json!([18]), json!([19])].contains(&condition[2]);
+    let (field, wanted) = (text(&domain[0][0]), &domain[0][2]);
+    let position = |id: u32, name: &str, country: &str, taxes: &[u32]| json!({"id": id, "name": name, "country_id.code": country, "tax_ids": taxes});
 
-    match text(&condition[0]) {
-        "tax_ids" if is_for_tax_free => json!([{"id": ABROAD}]),
-        "country_id.code" => json!([{"id": DOMESTIC}]),
-        _ => json!([]),
+    let matches = |position: &Value| match position[field].as_array() {
+        Some(taxes) => taxes.contains(&wanted[0]),
+        None => position[field] == *wanted,
+    };
+    [
+        position(ABROAD, "Abroad", "", &[18, 19]),
+        position(DOMESTIC, "Domestic", "DE", &[]),
+        position(NETHERLANDS, "OSS B2C Netherlands", "NL", &[DUTCH_TAX]),
+    ]
+    .into_iter()
+    .filter(matches)
+    .collect()
+}
+
+/// The taxes of positions, as Odoo 17 and 18 keep them.
+pub(super) fn replaced_taxes(domain: &Value) -> Value {
+    if domain[0][2] == json!([NETHERLANDS]) {
+        json!([{"tax_dest_id": [DUTCH_TAX, "21.0% NL VAT"]}])
+    } else {
+        json!([])
     }
 }
 
-pub(super) fn replaced_accounts() -> Value {
-    let pair = |account: u32| json!({"position_id": ABROAD, "account_src_id": account, "account_dest_id": TAX_FREE});
-    json!([pair(STANDARD), pair(REDUCED)])
+pub(super) fn replaced_accounts(odoo: &Odoo) -> Value {
+    let mut positions = vec![(ABROAD, TAX_FREE)];
+    positions.extend(odoo.dutch_account.map(|account| (NETHERLANDS, account)));
+
+    let pairs = positions.into_iter().flat_map(|(position, replacement)| {
+        [STANDARD, REDUCED].map(|account| json!({"position_id": position, "account_src_id": account, "account_dest_id": replacement}))
+    });
+    pairs.collect()
 }
 
 pub(super) fn accounts() -> Vec<Value> {
     ACCOUNTS.iter().map(|(id, _)| account(*id)).collect()
 }
 
-/// No product has an account of its own.
+/// No product has an account of its own, and none is invoiced on delivery.
 pub(super) fn products(domain: &Value) -> Value {
     let holds = |product: &Value, condition: &Value| {
         let is_listed = |value: &Value| {
@@ -57,7 +85,7 @@ pub(super) fn products(domain: &Value) -> Value {
             ("default_code", "in") => is_listed(&product["default_code"]),
             ("default_code", "not in") => !is_listed(&product["default_code"]),
             ("taxes_id", _) => is_listed(&product["taxes_id"][0]),
-            ("property_account_income_id", _) => false,
+            ("property_account_income_id" | "invoice_policy", _) => false,
             _ => true,
         }
     };
@@ -149,7 +177,12 @@ fn tax_of(account: u32) -> u32 {
 }
 
 fn account(id: u32) -> Value {
-    json!({"id": id, "display_name": format!("{id} Revenue"), "tax_ids": [tax(tax_of(id))]})
+    let taxes = if id == OTHER_COUNTRIES {
+        json!([])
+    } else {
+        json!([tax(tax_of(id))])
+    };
+    json!({"id": id, "display_name": format!("{id} Revenue"), "tax_ids": taxes})
 }
 
 fn tax(id: u32) -> Value {

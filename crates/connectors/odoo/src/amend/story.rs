@@ -304,7 +304,7 @@ fn document_row(id: i64, text: &str) -> DocumentRow {
             rates: Some(Vec::new()),
             product: None,
         },
-        better_place: None,
+        repair: None,
     }
 }
 

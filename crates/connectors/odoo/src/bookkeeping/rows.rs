@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::master_data::catalogue::Catalogue;
 use crate::master_data::fiscal_position;
-use crate::read::{DocumentRow, OdooDocument};
+use crate::read::{DocumentRow, OdooDocument, Repair};
 use crate::record::DOCUMENT;
 use crate::revenue::Chart;
 use crate::session::Session;
@@ -35,7 +35,7 @@ pub(super) async fn apply_settings(
     let mut position = draft.fiscal_position;
 
     for row in &draft.rows {
-        if let Some(place) = row.better_place {
+        if let Some(Repair::Move(place)) = &row.repair {
             commands.push(command(row, &row.price.taxes, Some(place.account)));
             position = place.fiscal_position;
         }

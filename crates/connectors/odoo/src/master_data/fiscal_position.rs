@@ -10,20 +10,21 @@ use std::collections::BTreeSet;
 use connector::Failure;
 use connector::erp::options::Named;
 use connector::erp::tax::{self, Tax};
+use connector::outcome::shortened;
 use ledger::tax::country;
 use model::order::Order;
 use serde_json::{Value, json};
 
 use super::catalogue::Catalogue;
 use super::company;
-use crate::record::ids;
+use crate::record::{ids, linked_id};
 use crate::session::Session;
 
 const FISCAL_POSITION: &str = "account.fiscal.position";
 
 /// The position that fits the taxes of an order. `None` leaves the choice to Odoo.
 pub(crate) async fn of_order(session: &Session<'_>, order: &Order) -> Result<Option<i64>, Failure> {
-    let catalogue = Catalogue::fetch(&session.api).await?;
+    let catalogue = Catalogue::for_order(session, order).await?;
 
     // A line whose tax cannot be found is reported when that line is mapped.
     let taxes: Vec<&Tax> = {
@@ -57,6 +58,36 @@ pub(crate) async fn of_taxes(
     tax_ids: &BTreeSet<i64>,
 ) -> Result<Option<i64>, Failure> {
     Ok(only(&with_taxes(session, tax_ids).await?))
+}
+
+/// Whether ordinary sales in the company's own country get this position.
+pub(crate) async fn is_domestic(session: &Session<'_>, position: i64) -> Result<bool, Failure> {
+    let company = company::read(session).await?;
+
+    let standard_tax = BTreeSet::from_iter(linked_id(&company, "account_sale_tax_id"));
+    if with_taxes(session, &standard_tax)
+        .await?
+        .contains(&position)
+    {
+        return Ok(true);
+    }
+
+    let Some(home) = company.text("country_code") else {
+        return Ok(false);
+    };
+    Ok(domestic(session, home).await? == Some(position))
+}
+
+/// What operators know a position by.
+pub(crate) async fn name(session: &Session<'_>, position: i64) -> Result<String, Failure> {
+    let domain = json!([["id", "=", position]]);
+    let found = session
+        .api
+        .search(FISCAL_POSITION, domain, &["name"])
+        .await?;
+
+    let name = found.first().and_then(|position| position.text("name"));
+    Ok(shortened(name.unwrap_or_default()))
 }
 
 /// Names the chosen taxes of tax-free orders that lead to no fiscal position.

@@ -7,10 +7,10 @@ use ledger::sale::{Addressee, DocumentDetails, MisplacedRevenue, UntaxedRevenue}
 use model::json::Json;
 use model::order::LineKind;
 
-use super::documents::{DocumentRow, OdooDocument};
+use super::documents::{DocumentRow, OdooDocument, Repair};
 use crate::options::Options;
 use crate::record::{is_set, linked_id};
-use crate::revenue::RevenueProduct;
+use crate::revenue::{Remedy, RevenueProduct};
 
 /// The details of a draft that was made from the sale. Any other document is either not the
 /// service's to post, or follows its invoice.
@@ -81,13 +81,19 @@ impl DocumentRow {
             return None;
         }
 
+        let remedy = match &self.repair {
+            Some(Repair::Advise(remedy)) => remedy,
+            _ => &Remedy::CorrectDraft,
+        };
+
         let revenue = &self.revenue;
         let product = revenue.product.as_ref().map(RevenueProduct::label);
         Some(MisplacedRevenue {
             rate: revenue.misplaced_rate(options)?,
             account: revenue.account.as_ref()?.name.clone(),
             product: product.unwrap_or("a row without a product").to_owned(),
-            can_be_moved: self.better_place.is_some(),
+            can_be_moved: matches!(self.repair, Some(Repair::Move(_))),
+            remedy: remedy.to_string(),
         })
     }
 

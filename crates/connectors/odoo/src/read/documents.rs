@@ -19,7 +19,7 @@ use super::{details, mails, taxes};
 use crate::external_id::ExternalId;
 use crate::options::Options;
 use crate::record::{Price, figure, ids, is_set, linked_id, number_of, state};
-use crate::revenue::{Account, Revenue, RevenueProduct, tax_fields};
+use crate::revenue::{Account, Remedy, Revenue, RevenueProduct, tax_fields};
 
 pub(super) const INVOICE: &str = "out_invoice";
 pub(super) const CREDIT_NOTE: &str = "out_refund";
@@ -72,8 +72,17 @@ pub(crate) struct DocumentRow {
     /// Including tax.
     pub(crate) total: Decimal,
     pub(crate) revenue: Revenue,
-    /// Where today's settings put the row's revenue, if it is misplaced and they mend that.
-    pub(crate) better_place: Option<RevenuePlace>,
+    /// What would mend the row's revenue, if that is misplaced on a draft.
+    pub(crate) repair: Option<Repair>,
+}
+
+/// What mends misplaced revenue.
+#[derive(Clone, Debug)]
+pub(crate) enum Repair {
+    /// Today's settings put it in the right place.
+    Move(RevenuePlace),
+    /// They would misplace it again, so an operator has to act.
+    Advise(Remedy),
 }
 
 /// A revenue account, and the fiscal position under which Odoo chooses it.
@@ -206,8 +215,8 @@ pub(super) struct DocumentRecords {
     pub(super) records: Vec<Json>,
     /// Those of the credit notes. The service gives an invoice none.
     pub(super) external_ids: ExternalIds,
-    /// The [better places](DocumentRow::better_place), by the id of their row.
-    pub(super) better_places: HashMap<i64, RevenuePlace>,
+    /// The [repairs](DocumentRow::repair), by the id of their row.
+    pub(super) repairs: HashMap<i64, Repair>,
 }
 
 impl DocumentRecords {
@@ -317,7 +326,7 @@ impl DocumentRecords {
             price: Price::of(row),
             total: figure(row, "price_total"),
             revenue: Revenue::of(row),
-            better_place: self.better_places.get(&row_id).copied(),
+            repair: self.repairs.get(&row_id).cloned(),
         }
     }
 }

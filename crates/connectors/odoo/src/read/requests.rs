@@ -7,7 +7,7 @@ use connector::erp::value::{id, records};
 use model::json::Json;
 use serde_json::{Value, json};
 
-use super::documents::{self, DocumentRecords, OdooDocument, RevenuePlace};
+use super::documents::{self, DocumentRecords, OdooDocument, Repair, RevenuePlace};
 use super::domain::Domain;
 use super::external_ids::ExternalIds;
 use super::goods::{self, LineDetails};
@@ -103,45 +103,50 @@ pub(super) async fn documents(
     add_external_ids(session, DOCUMENT, credit_notes, &mut found.external_ids).await
 }
 
-/// The places that today's settings give the misplaced revenue of these drafts, by the id of its
-/// row. Revenue that they would misplace again has none. Without misplaced revenue this asks nothing.
-pub(super) async fn better_places(
+/// What mends the misplaced revenue of these drafts, by the id of its row. Without misplaced revenue
+/// this asks nothing.
+pub(super) async fn repairs(
     session: &Session<'_>,
     drafts: &[OdooDocument],
-) -> Result<HashMap<i64, RevenuePlace>, Failure> {
+) -> Result<HashMap<i64, Repair>, Failure> {
     let mut misplaced = Vec::new();
     for draft in drafts {
         for row in &draft.rows {
-            if row.misplaced(session.options).is_some() {
-                misplaced.push((draft, row));
+            if let Some(revenue) = row.misplaced(session.options) {
+                misplaced.push((draft, row, revenue.rate));
             }
         }
     }
 
-    let mut places = HashMap::new();
+    let mut repairs = HashMap::new();
     if misplaced.is_empty() {
-        return Ok(places);
+        return Ok(repairs);
     }
 
     let mut chart = Chart::fetch(session).await?;
-    for (draft, row) in misplaced {
+    for (draft, row, rate) in misplaced {
         let (Some(product), Some(rates)) = (&row.revenue.product, &row.revenue.rates) else {
             continue;
         };
 
         let of_taxes = fiscal_position::of_taxes(session, &draft.tax_ids()).await?;
         let position = of_taxes.or(draft.fiscal_position);
-        if let Some(account) = chart.account_for_line(product, rates, position).await?
-            && chart.misplacing(account, rates).is_none()
-        {
-            let place = RevenuePlace {
-                account,
-                fiscal_position: position,
-            };
-            places.insert(row.id, place);
-        }
+
+        let repair = match chart.account_for_line(product, rates, position).await? {
+            Some(account) if chart.misplacing(account, rates).is_none() => {
+                Repair::Move(RevenuePlace {
+                    account,
+                    fiscal_position: position,
+                })
+            }
+            _ => {
+                let taxes: BTreeSet<i64> = row.price.taxes.iter().copied().collect();
+                Repair::Advise(chart.remedy(product, rate, &taxes, position).await?)
+            }
+        };
+        repairs.insert(row.id, repair);
     }
-    Ok(places)
+    Ok(repairs)
 }
 
 /// Reads the money of these sales, or returns `None` if the API user may not see all of it. Of the

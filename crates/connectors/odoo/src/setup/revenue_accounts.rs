@@ -16,7 +16,7 @@ use crate::api::records;
 use crate::master_data::catalogue::Catalogue;
 use crate::master_data::fiscal_position;
 use crate::record::PRODUCT;
-use crate::revenue::{Chart, RevenueProduct};
+use crate::revenue::{Chart, Remedy, RevenueProduct};
 use crate::session::Session;
 
 /// The kinds of line that can have any rate, whatever the tax of their product is.
@@ -30,7 +30,15 @@ const KINDS_WITH_ANY_RATE: [LineKind; 4] = [
 /// Goods that have a tax of one rate in Odoo.
 type Samples = BTreeMap<Decimal, Vec<RevenueProduct>>;
 
-/// One warning for each rate, and then what to do about them.
+/// The revenue that one remedy would mend.
+#[derive(Default)]
+struct Misplaced {
+    rates: BTreeSet<Decimal>,
+    /// Such as `SHIPPING on '8400 Revenue'`.
+    products: BTreeSet<String>,
+}
+
+/// One warning for each remedy.
 pub(super) async fn advice(session: &Session<'_>) -> Result<Vec<String>, Failure> {
     let mut chart = Chart::fetch(session).await?;
     if chart.tied_accounts().is_empty() {
@@ -42,22 +50,30 @@ pub(super) async fn advice(session: &Session<'_>) -> Result<Vec<String>, Failure
     let samples = samples(session, &chart, &taxes).await?;
     taxes.retain(|tax| is_used(session, tax, &samples));
 
-    let mut misplaced: BTreeMap<Decimal, BTreeSet<String>> = BTreeMap::new();
+    let mut by_remedy: BTreeMap<Remedy, Misplaced> = BTreeMap::new();
     for tax in &taxes {
         let rates = [tax.rate];
-        let position = fiscal_position::of_taxes(session, &BTreeSet::from([tax.id])).await?;
+        let tax_ids = BTreeSet::from([tax.id]);
+        let position = fiscal_position::of_taxes(session, &tax_ids).await?;
 
         for product in products_with(session, &mut chart, tax.rate, &samples).await? {
             if let Some(id) = chart.account_of(&product, position).await?
                 && let Some(account) = chart.misplacing(id, &rates)
             {
                 let text = format!("{} on '{}'", product.label(), account.name);
-                misplaced.entry(tax.rate).or_default().insert(text);
+                let remedy = chart.remedy(&product, tax.rate, &tax_ids, position).await?;
+
+                let misplaced = by_remedy.entry(remedy).or_default();
+                misplaced.rates.insert(tax.rate);
+                misplaced.products.insert(text);
             }
         }
     }
 
-    Ok(warnings(misplaced))
+    let warnings = by_remedy.into_iter();
+    Ok(warnings
+        .map(|(remedy, misplaced)| warning(misplaced, &remedy))
+        .collect())
 }
 
 /// For each rate above zero: the first goods that have it, and the first of them whose own account
@@ -149,26 +165,12 @@ async fn products_with(
     Ok(products)
 }
 
-fn warnings(misplaced: BTreeMap<Decimal, BTreeSet<String>>) -> Vec<String> {
-    let rates: Vec<String> = misplaced.keys().map(ToString::to_string).collect();
-    let Some(example) = rates.last() else {
-        return Vec::new();
-    };
+fn warning(misplaced: Misplaced, remedy: &Remedy) -> String {
+    let rates: Vec<String> = misplaced.rates.iter().map(ToString::to_string).collect();
 
-    let mut warnings = Vec::new();
-    for (rate, products) in misplaced {
-        warnings.push(format!(
-            "warning: revenue at {rate} % would be booked on the account of another rate: {}",
-            Vec::from_iter(products).join(", ")
-        ));
-    }
-
-    warnings.push(format!(
-        "the service posts no invoice with such revenue. Give goods the tax that the shop charges, \
-         and name a product for each rate of shipping, fees and discounts, as in --shipping-sku \
-         {example}=CODE. For a foreign or a tax-free sale, replace the account in the fiscal \
-         position of its tax. Or keep the accounts with --accept-revenue-account {}",
-        rates.join(",")
-    ));
-    warnings
+    format!(
+        "warning: revenue at {} % would be booked on the account of another rate: {}; {remedy}",
+        rates.join(" and "),
+        Vec::from_iter(misplaced.products).join(", ")
+    )
 }
