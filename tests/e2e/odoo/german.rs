@@ -18,6 +18,7 @@ mod goods;
 mod money;
 mod revenue;
 mod tax;
+mod tutorial;
 
 pub const TAX_19: &str = "account.1_tax_ust_19_skr03";
 pub const TAX_7: &str = "account.1_tax_ust_7_skr03";
