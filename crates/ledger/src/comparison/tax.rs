@@ -71,6 +71,14 @@ fn is_all_invoiced(comparison: &Comparison, ledger: &Ledger, books: &SaleBooks) 
         return false;
     };
 
+    // A gift card of 119 pays for goods of 119. Their invoice comes to zero, and has 19 of tax. So
+    // no sum shows that this invoice is still to come.
+    let has_no_document = figures.documents.is_empty();
+    let has_uninvoiced_lines = books.next_invoice.is_some_and(|next| next.has_lines);
+    if ledger.has_gift_card() && (has_no_document || has_uninvoiced_lines) {
+        return false;
+    }
+
     let booked: Decimal = standing_documents(books)
         .map(SaleDocument::signed_total)
         .sum();

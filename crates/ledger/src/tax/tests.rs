@@ -487,6 +487,37 @@ fn the_tax_of_each_rate_is_compared_once_nothing_is_left_to_invoice() {
 }
 
 #[test]
+fn goods_that_a_gift_card_pays_for_are_compared_only_once_they_are_invoiced() {
+    let card = r#"{"kind":"gift_card","qty":1,"total":"-226"}"#;
+    let ledger = play_on(order_of(&[MUGS, BOOK, card], "0"), "");
+
+    // Whether the ERP still offers lines to invoice, and how many rates differ if they are compared.
+    for (facts, has_lines, expected) in [
+        ("total 0", true, None),
+        ("total 0", false, None),
+        ("total 0, invoice 0 cancelled tax=19:19+7:7", true, None),
+        ("total 0, invoice 0 tax=19:19", true, None),
+        ("total 0, invoice 0 tax=19:19+7:7", false, Some(0)),
+        ("total 0, invoice 0 tax=19:19", false, Some(1)),
+    ] {
+        let mut books = sale(facts).books.unwrap();
+        books.next_invoice.as_mut().unwrap().has_lines = has_lines;
+        let only_books = Sale {
+            books: Some(books),
+            ..Sale::default()
+        };
+
+        let comparison = compare(&ledger, &only_books, &ComparisonContext::default());
+        let found = (comparison.covers(Figure::Tax), comparison.differences.len());
+        assert_eq!(
+            found,
+            (expected.is_some(), expected.unwrap_or(0)),
+            "{facts}"
+        );
+    }
+}
+
+#[test]
 fn rounding_each_of_many_lines_is_no_difference() {
     // The shop rounds 0.095 up on each line, and the ERP rounds only the sum.
     let line = r#"{"sku":"A","qty":1,"total":"0.50","taxes":[{"rate":19,"amount":"0.10"}]}"#;

@@ -158,6 +158,26 @@ on_postgres! {
         assert_eq!(shop.tenant.odoo.lines("amount_tax", &shop.documents_table()), ["4.90", "2.06"]);
     }
 
+    async fn an_order_that_a_gift_card_pays_has_no_issue_before_or_after_it_ships(world: World) {
+        let mut shop = Shop::with_german_books(&world);
+        shop.tenant.create_taxed_product("GIFT", "service", TAX_19);
+        shop.connect(&["--gift-card-sku", "GIFT"]);
+
+        shop.begin_order();
+        shop.order["line_items"] = json!([MUG.line(1)]);
+        recalculate(&mut shop.order);
+        shop.order["gift_cards"] = json!([{"id": 1, "code": "AAAA", "amount": 17.8}]);
+        shop.order["total"] = json!("0.00");
+        shop.save().await;
+        shop.expect_books(" | ", &[]);
+        shop.expect_agreement();
+
+        shop.ship(1).await;
+        let invoices = shop.tenant.odoo.lines("state, round(amount_total, 2), round(amount_tax, 2)", &shop.documents_table());
+        assert_eq!(invoices, ["posted 0.00 2.84"]);
+        shop.expect_agreement();
+    }
+
     async fn two_equal_taxes_on_one_line_stay_two(world: World) {
         let mut shop = Shop::with_german_books(&world);
         for name in ["Central 9%", "State 9%"] {
