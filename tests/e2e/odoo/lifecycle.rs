@@ -233,14 +233,6 @@ on_postgres! {
         tenant.press("stock.picking", "action_cancel");
         assert_eq!(state("short").await, is("shipped", &["short_delivery"]));
         tenant.refund_pieces(&order_id, "1", 1, "account.move/load").await;
-
-        // The refund could also be for the mug that has arrived, and the other would still be owed.
-        assert_eq!(state("short").await, is("shipped", &["refunded_goods_unclear"]));
-        let operator = world.caller(TENANT, "operator", &["operations:read", "operations:manage"]);
-        let listed = operator.get("/v1/issues").await.expect(200).json();
-        let question = listed["issues"][0]["issueId"].as_str().expect("an id");
-        let answer = json!({"outcome": "answer", "answer": "unshipped"});
-        operator.post(&format!("/v1/issues/{question}/resolve"), "answer", &answer).await.expect(200);
         assert_eq!(state("short").await, is("shipped", &[]));
 
         // The shop counts grams and Odoo kilograms, of which a refund has taken one off the sale.

@@ -3,7 +3,8 @@
 //! A customer orders three mugs, receives two, and is refunded one. The shop may mean the third
 //! mug, which is sold out, or a delivered mug that has arrived broken. A parcel cannot be called
 //! back, so the ledger assumes the third mug, and takes it off the delivery. It then asks, and the
-//! answer "shipped" puts the third mug back.
+//! answer "shipped" puts the third mug back. Nobody is asked if the warehouse has already finished
+//! the order without that mug.
 
 use model::order::OrderLine;
 use model::token_enum;
@@ -153,6 +154,9 @@ mod tests {
             ("ship 7, refund 10 mug 1, return 1", 1),
             ("ship 7, refund 10 mug 1, hold", 1),
             ("refund 10 mug 1, ship 6", 0),
+            ("ship 7, finish, refund 10 mug 1", 0),
+            ("ship 6, finish, refund 10 mug 1, refund 20 mug 2", 0),
+            ("ship 7, finish, edit 9 1, refund 10 mug 1", 1),
             ("ship 8, refund 10 mug 1", 0),
             ("ship 7, return 1, refund 10 mug 1", 0),
             ("ship 7, refund 10 mug 1, ship 1", 0),

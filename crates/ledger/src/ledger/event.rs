@@ -280,6 +280,9 @@ impl Ledger {
     /// A customer orders three mugs, receives two and returns one. A refund of one mug is assigned
     /// to the returned mug, so the third mug still ships. Without the return, the refund would be
     /// assigned to the third mug. That is a guess, so the line would be marked as assumed.
+    ///
+    /// An operator is asked about that guess, unless the ERP has finished the order without the
+    /// third mug. The refund then keeps nothing from shipping, and is what the short delivery needs.
     pub(super) fn assign_credited_pieces(&self, split: &mut Split) {
         for item in &split.items {
             let Some(line) = self.order.line(&item.line_id) else {
@@ -301,7 +304,7 @@ impl Ledger {
             let leaves_pieces = item.qty < goods.due();
             if is_partly_shipped && exceeds_returned_pieces && leaves_pieces {
                 split.assumed_unshipped.push(item.line_id.clone());
-                split.is_asked = true;
+                split.is_asked = self.fulfilment != Fulfilment::Shipped;
             }
         }
     }

@@ -110,6 +110,7 @@ pub(crate) fn play(steps: &str) -> Result<Ledger, LedgerRejection> {
         ["overpay", amount] => {
             LedgerEvent::Overpaid(String::new(), parse(&money(amount, r#","method":"card""#)))
         }
+        ["finish"] => LedgerEvent::Fulfilled,
         ["accept"] => LedgerEvent::UnderpaymentAccepted,
         ["hold"] => LedgerEvent::Held(true),
         ["cancel"] => LedgerEvent::State(StateEvent::CancelledInErp),

@@ -39,6 +39,22 @@ on_postgres! {
         shop.expect_agreement();
     }
 
+    async fn the_refund_that_a_short_delivery_asks_for_raises_no_question(world: World) {
+        let mut shop = Shop::with_german_books(&world);
+        shop.buy(&[(MUG, 2)]).await;
+
+        // The warehouse ships one mug, and keeps no backorder.
+        let tenant = &shop.tenant;
+        tenant.ship(&shop.number(), 1, "JD1");
+        tenant.press("stock.picking", "action_cancel");
+        shop.settle().await;
+        shop.expect("sale 30.70", &["short_delivery"]);
+
+        shop.refund("12.90", &[(MUG, 1)]).await;
+        shop.expect_books("-12.90 8400/19%, 30.70 8400/19% | 30.70, -12.90", &[]);
+        shop.expect_agreement();
+    }
+
     async fn an_exchange_for_other_goods_needs_no_refund(world: World) {
         const BOOKS: &str = "17.80 8400/19% | 17.80";
         let mut shop = Shop::with_german_books(&world);
