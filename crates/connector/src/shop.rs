@@ -492,6 +492,8 @@ pub struct OrderStage {
     pub stage: Stage,
     /// When it last changed, by the shop's clock.
     pub modified_at: Option<Timestamp>,
+    /// The shop's ids of its refunds, in any sequence. `None` if the shop has not listed them.
+    pub refund_ids: Option<Vec<String>>,
 }
 
 /// A webhook as it is configured in the shop.

@@ -43,6 +43,27 @@ fn standing_refunds(world: &World) -> Vec<Value> {
 }
 
 on_either_database! {
+    async fn a_refund_that_is_deleted_without_a_webhook_is_withdrawn_and_is_no_loss(world: World) {
+        let api = Scripted::<Api>::start();
+        let shop = connect(&world, &api);
+        let refunded = version(1001, 8, "completed", true);
+        announce(&world, &shop, &api, &[version(1001, 7, "processing", true)]).await;
+        ship(&world).await;
+        announce(&world, &shop, &api, &[with_refund(refunded.clone(), 9)]).await;
+        announce(&world, &shop, &api, &[version(1002, 12, "processing", true)]).await;
+        poll(&world).await;
+        assert_eq!(standing_refunds(&world), [json!({"id": "9"})]);
+
+        // The order keeps its date, which the poll's cursor has left behind.
+        restore(&api, &[refunded, version(1002, 12, "processing", true)]);
+        poll(&world).await;
+        assert_eq!((standing_refunds(&world), codes(&world)), (Vec::new(), Vec::new()));
+
+        let events = world.count("inbox_events");
+        poll(&world).await;
+        assert_eq!(world.count("inbox_events"), events, "the order is fetched once");
+    }
+
     async fn every_loss_is_listed_and_nothing_is_undone(world: World) {
         let api = Scripted::<Api>::start();
         let shop = connect(&world, &api);

@@ -11,7 +11,7 @@ use model::time::Timestamp;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
-use super::read::{id, instant, text};
+use super::read::{id, instant, list, text};
 
 const ORDERS: &str = "/wp-json/wc/v3/orders";
 
@@ -65,13 +65,13 @@ fn by_date(order: &str, since: Timestamp) -> String {
     format!("{ORDERS}?orderby=modified&order={order}&modified_after={since}&dates_are_gmt=true")
 }
 
-/// The parameter that limits a list to what [`statuses`] reads.
+/// The parameter that limits a list to the least that [`statuses`] reads.
 pub const STATUS_FIELDS: &str = "_fields=id,status,date_modified_gmt";
 
-/// The list of the statuses of these orders. Orders in the trash are not listed.
+/// The list of the statuses and refunds of these orders. Orders in the trash are not listed.
 #[must_use]
 pub fn statuses_of(ids: &[String]) -> String {
-    format!("{ORDERS}?include={}&{STATUS_FIELDS}", ids.join(","))
+    format!("{ORDERS}?include={}&{STATUS_FIELDS},refunds", ids.join(","))
 }
 
 /// The path of a list without any order, which shows that the shop works and accepts the key.
@@ -229,6 +229,8 @@ pub struct OrderStatus {
     pub id: String,
     pub status: String,
     pub modified_at: Option<Timestamp>,
+    /// `None` if the entry does not have the field `refunds`.
+    pub refund_ids: Option<Vec<String>>,
 }
 
 /// The status of each listed order. `None` if it is not a list.
@@ -247,7 +249,13 @@ fn status_of(order: &Json) -> Option<OrderStatus> {
         id: id(order)?,
         status: order.text("status")?.to_owned(),
         modified_at: instant(order, "date_modified_gmt"),
+        refund_ids: refund_ids(order),
     })
+}
+
+fn refund_ids(order: &Json) -> Option<Vec<String>> {
+    order.get("refunds")?;
+    list(order, "refunds").into_iter().map(id).collect()
 }
 
 /// When the earliest of these notes was written.
@@ -391,6 +399,23 @@ mod tests {
     }
 
     #[test]
+    fn a_list_of_statuses_says_which_refunds_an_order_has() {
+        assert!(statuses_of(&["7".to_owned()]).ends_with("date_modified_gmt,refunds"));
+
+        for (field, expected) in [
+            (r#","refunds":[{"id":9},{"id":8}]"#, Some("9 8")),
+            (r#","refunds":[]"#, Some("")),
+            (r#","refunds":[{"total":"-5"}]"#, None),
+            ("", None),
+        ] {
+            let body = format!(r#"[{{"id":7,"status":"completed"{field}}}]"#);
+            let order = statuses(&body).unwrap().remove(0);
+            let ids = order.refund_ids.map(|ids| ids.join(" "));
+            assert_eq!(ids.as_deref(), expected, "{field}");
+        }
+    }
+
+    #[test]
     fn json_is_found_behind_php_warnings() {
         let order = r#"[{"id":7,"status":"processing"}]"#;
         let warning = "<br />\n<b>Warning</b>: Undefined array key [x] in <b>/a.php</b> on line <b>12</b><br />\n";
@@ -399,6 +424,7 @@ mod tests {
                 id: "7".to_owned(),
                 status: "processing".to_owned(),
                 modified_at: None,
+                refund_ids: None,
             };
             let found = statuses(&format!("{before}{order}"));
             assert_eq!(found, Some(vec![expected]), "{before}");

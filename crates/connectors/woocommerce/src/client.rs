@@ -204,6 +204,7 @@ impl ShopApi for RestClient {
             stage: self.settings.stage_of(&order.status),
             order_id: order.id,
             modified_at: order.modified_at,
+            refund_ids: order.refund_ids,
         });
         Ok(stages.collect())
     }

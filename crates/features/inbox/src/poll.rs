@@ -2,9 +2,9 @@
 //! queued like a webhook.
 //!
 //! One poll reads the changed orders, and tries those again on which the shop has crashed. It
-//! compares open and recently changed orders with the shop's, because neither a deletion nor a
-//! restore has a date of change. Then it fetches the orders whose issues wait for the shop, and
-//! checks the webhooks.
+//! compares open, recently changed and recently refunded orders with the shop's, because neither a
+//! restore nor the deletion of an order or a refund has a date of change. Then it fetches the orders
+//! whose issues wait for the shop, and checks the webhooks.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -432,7 +432,20 @@ impl Poll<'_> {
 
         let mut differing = self.differing_among(order_ids, &stages).await?;
         differing.extend(self.find_rolled_back_orders().await?);
+        differing.extend(self.find_differing_refunded_orders().await?);
         Ok(differing)
+    }
+
+    /// Compares the orders that were refunded last. Staff can delete a refund days later, when a busy
+    /// shop has long since changed many other orders.
+    async fn find_differing_refunded_orders(&self) -> Result<BTreeSet<String>, PollError> {
+        let refunded = self.inbox.read(self.shop, |db, shop| {
+            applied_snapshots::last_refunded(db, shop, LAST_CHANGED)
+        });
+        let order_ids = refunded.await?;
+
+        let stages = self.stages(&order_ids).await?;
+        Ok(self.differing_among(order_ids, &stages).await?)
     }
 
     /// Compares the orders that the shop has changed last, whatever their state. A restore loses
@@ -510,9 +523,13 @@ impl Poll<'_> {
             (None, Some(row)) if row.deleted_at.is_some() => row.source != Source::Fetch,
             (None, row) => {
                 let snapshot = row.and_then(|row| self.parse(&row.snapshot?));
+                let lacks_refund = snapshot
+                    .as_ref()
+                    .zip(in_shop)
+                    .is_some_and(|(applied, in_shop)| has_deleted_refund(applied, in_shop));
                 let stage = snapshot.map_or(Stage::Purchased, |snapshot| snapshot.stage);
                 let has_gone_back = date_in_shop.is_some() && date_in_shop < applied_date;
-                has_gone_back || in_shop.map(|in_shop| in_shop.stage) != Some(stage)
+                lacks_refund || has_gone_back || in_shop.map(|in_shop| in_shop.stage) != Some(stage)
             }
         })
     }
@@ -584,6 +601,16 @@ impl Poll<'_> {
         });
         Ok(recorded.await?)
     }
+}
+
+/// Whether the shop no longer lists a refund of the `applied` snapshot. WooCommerce sends no webhook
+/// for that, and keeps the order's date.
+fn has_deleted_refund(applied: &Snapshot, in_shop: &OrderStage) -> bool {
+    let Some(listed) = &in_shop.refund_ids else {
+        return false;
+    };
+
+    applied.refund_ids.iter().any(|id| !listed.contains(id))
 }
 
 /// Whether a polled snapshot equals a known one, or is the same one with parts missing: a shop

@@ -44,6 +44,28 @@ pub fn last_changed(
         .load(conn))?)
 }
 
+/// Like the first page of [`last_changed`], for the orders that have a refund.
+pub fn last_refunded(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<String>, DbError> {
+    let refunded = orders::table
+        .filter(orders::tenant_id.eq(&shop.tenant_id))
+        .filter(orders::channel.eq(&shop.channel))
+        .filter(orders::refunded_amount.ne("0"));
+
+    Ok(on_db!(db, conn => shop_orders::table
+        .filter(shop_orders::tenant_id.eq(&shop.tenant_id))
+        .filter(shop_orders::forget_at.is_not_null())
+        .filter(shop_orders::channel.eq(&shop.channel))
+        .filter(shop_orders::deleted_at.is_null())
+        .filter(shop_orders::modified_at.is_not_null())
+        .filter(exists(refunded
+            .filter(orders::tenant_id.eq(shop_orders::tenant_id))
+            .filter(orders::external_order_id.eq(shop_orders::external_order_id.nullable()))))
+        .order((shop_orders::modified_at.desc(), shop_orders::external_order_id))
+        .select(shop_orders::external_order_id)
+        .limit(limit)
+        .load(conn))?)
+}
+
 /// The last `limit` snapshots that have arrived from a shop, as far as they are still kept.
 pub fn last_received(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<String>, DbError> {
     Ok(on_db!(db, conn => shop_orders::table
