@@ -1,6 +1,7 @@
 //! `orders.record_money`: an operator records a further payment, as by `payments.create`, money
 //! that was returned outside the shop, as by `refunds.create`, or a chargeback, as by
-//! `payments.reverse`. A shop reports none of these.
+//! `payments.reverse`. Or the operator withdraws a payment whose money has never come. A shop
+//! reports none of these.
 //!
 //! Only the desk submits this command.
 
@@ -41,6 +42,8 @@ model::token_enum! {
         Returned = "returned",
         /// Taken back by the customer.
         Reversed = "reversed",
+        /// Nowhere: the order was marked as paid by mistake.
+        NeverCame = "never_came",
     }
 }
 
@@ -97,6 +100,11 @@ impl Command for RecordMoney {
             Direction::Received => ("record payment", self.record_payment(tx, &ledger)?),
             Direction::Returned => ("record refund", self.record_returned(tx, &ledger)?),
             Direction::Reversed => ("record reversal", self.record_reversal(tx, &order)?),
+            Direction::NeverCame => {
+                let has_message = reverse_payment::withdraw(tx, &order)?;
+                let output = order_output(self.order_id.clone(), order.status, has_message);
+                ("record reversal", output)
+            }
         };
 
         let amount = format_money(self.transfer.amount, &ledger);

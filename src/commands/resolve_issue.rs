@@ -4,7 +4,7 @@
 use model::body::{Body, Text, Violations, code};
 use model::json::Json;
 
-use super::reverse_payment::take_back_duplicate;
+use super::reverse_payment::take_back;
 use super::{Command, Method, Spec, audit_order, cause, lock_order, record_decision};
 use crate::access::audit_log::{self, Entry};
 use crate::connections::connectors;
@@ -283,7 +283,7 @@ impl ResolveIssue {
         }
 
         let has_message = match update {
-            Some(update) if answer == Answer::OnlyOnce => take_back_duplicate(tx, &order, &update)?,
+            Some(update) if answer == Answer::OnlyOnce => take_back(tx, &order, &update)?,
             Some(update) => update.apply(tx.db, cause(tx))?,
             None => {
                 review(tx.db, tenant_id, &order)?;

@@ -1,10 +1,11 @@
 //! `payments.reverse`: records a chargeback, a bounced direct debit, or that a payment was recorded
 //! by mistake. The customer owes that money again, and goods that have not left wait.
 
-use ledger::LedgerEvent;
+use ledger::{LedgerEvent, ReversedPayment};
 use model::body::{Body, Violations};
 use model::money::Currency;
 use model::payment::Reversal;
+use rust_decimal::Decimal;
 
 use super::create_payment::payment_path;
 use super::{Command, Method, Spec, cause, lock_order};
@@ -16,6 +17,7 @@ use crate::idempotency::tx::Tx;
 use crate::issues::of_erp;
 use crate::orders::rows::order::OrderRow;
 use crate::orders::rows::order::reversals::{self, StoredReversal};
+use crate::orders::rows::order_check::{self, Verdict};
 use crate::orders::rows::payment;
 use crate::orders::{Update, duplicate_payment, erase, lifecycle, stored_ledger};
 use crate::problem::{Code, Problem};
@@ -90,31 +92,57 @@ pub(super) fn reverse(
         .find(|payment| payment.id.as_deref() == payment_id)
         .ok_or_else(no_such_payment)?;
 
-    let event = LedgerEvent::PaymentReversed(payment, reversal.clone());
+    let event = LedgerEvent::PaymentReversed(payment, reversal);
     let update = Update::of_ledger(tx.db, tenant_id, order, ledger, event)?;
     if update.after().reversals().len() > MAX_REVERSALS {
         let detail = format!("An order can have {MAX_REVERSALS} reversals.");
         return Err(Problem::about_order(Code::ReversalTooHigh, detail, &order.order_id).into());
     }
 
-    store(tx, order, payment_id, &reversal)?;
+    store(tx, order, update.event())?;
     Ok(update.apply(tx.db, cause(tx))?)
 }
 
-/// Applies the `update` that reverses a payment which has never arrived. Returns whether a message
-/// was queued.
-pub(super) fn take_back_duplicate(
+/// Withdraws the only payment of a locked order, because its money has never come. Returns whether a
+/// message was queued.
+pub(super) fn withdraw(tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, CommandError> {
+    let tenant_id = &tx.request.tenant_id;
+    let ledger = stored_ledger::load(tx.db, tenant_id, order)?;
+    let payment = stored_ledger::payments(tx.db, tenant_id, &order.order_id, &ledger)?
+        .pop()
+        .ok_or_else(no_such_payment)?;
+
+    let reversal = Reversal {
+        reference: format!("never-came-{}", ledger.withdrawn_payments().len() + 1),
+        amount: payment.amount,
+        reason: Some("The order was marked as paid by mistake.".to_owned()),
+        reversed_at: None,
+    };
+    let event = LedgerEvent::PaymentWithdrawn(payment, reversal);
+    let update = Update::of_ledger(tx.db, tenant_id, order, ledger, event)?;
+
+    // A transfer is usually booked from its bank statement, so the ERP has nothing to cancel.
+    let check = order_check::of_order(tx.db, tenant_id, &order.order_id)?;
+    let in_erp = check.comparison.and_then(|last| last.erp_net_paid);
+    if check.verdict != Verdict::NotChecked && in_erp == Some(Decimal::ZERO) {
+        store(tx, order, update.event())?;
+        return Ok(update.apply(tx.db, cause(tx))?);
+    }
+
+    Ok(take_back(tx, order, &update)?)
+}
+
+/// Applies the `update` that reverses or withdraws a payment which has never arrived, and has the ERP
+/// or its staff cancel that payment. Returns whether a message was queued.
+pub(super) fn take_back(
     tx: &mut Tx<'_>,
     order: &OrderRow,
     update: &Update<'_>,
 ) -> Result<bool, DbError> {
     let tenant_id = &tx.request.tenant_id;
-    let LedgerEvent::PaymentReversed(payment, reversal) = update.event() else {
-        let bug = "a duplicate payment is taken back by a reversal";
-        return Err(DbError::Bug(bug.to_owned()));
-    };
+    let (payment, _) = reversal_in(update.event())?;
 
-    store(tx, order, payment.id.as_deref(), reversal)?;
+    store(tx, order, update.event())?;
     let has_message = update.apply(tx.db, cause(tx))?;
 
     let erp_keeps_payment = tx.has_erp
@@ -128,23 +156,29 @@ pub(super) fn take_back_duplicate(
     Ok(has_message)
 }
 
-/// Adds a reversal to the row of a locked order.
-fn store(
-    tx: &mut Tx<'_>,
-    order: &OrderRow,
-    payment_id: Option<&str>,
-    reversal: &Reversal,
-) -> Result<(), DbError> {
+/// Adds the reversal of an event to the row of a locked order.
+fn store(tx: &mut Tx<'_>, order: &OrderRow, event: &LedgerEvent) -> Result<(), DbError> {
+    let (payment, reversal) = reversal_in(event)?;
+
     let request = tx.request;
     let stored = StoredReversal {
-        payment_id: payment_id.map(str::to_owned),
+        payment_id: payment.id.clone(),
         client_id: request.client_id.clone(),
         operation_id: request.operation_id.clone(),
         document: reversal.to_json().to_string(),
         created_at: tx.now,
+        is_withdrawal: matches!(event, LedgerEvent::PaymentWithdrawn(..)),
     };
 
     reversals::add(tx.db, &request.tenant_id, order, stored)
+}
+
+fn reversal_in(event: &LedgerEvent) -> Result<(&ReversedPayment, &Reversal), DbError> {
+    match event {
+        LedgerEvent::PaymentReversed(payment, reversal)
+        | LedgerEvent::PaymentWithdrawn(payment, reversal) => Ok((payment, reversal)),
+        _ => Err(DbError::Bug("the event takes no payment back".to_owned())),
+    }
 }
 
 /// A reversal names no currency, so only its order shows how many decimals its amount may have.

@@ -17,6 +17,8 @@ pub enum OrderForm {
     ReturnedMoney,
     /// Records the reversal of a payment, such as a chargeback.
     Reversal,
+    /// Withdraws a payment whose money has never come.
+    Withdrawal,
     /// Cancels the order.
     Cancellation,
 }

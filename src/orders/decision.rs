@@ -11,7 +11,8 @@ use model::money::{Currency, exact};
 use model::order::diff::{self, ChangedField, OrderChange};
 use rust_decimal::Decimal;
 
-use super::{duplicate_payment, money_issues};
+use super::duplicate_payment;
+use super::money_issues::{self, NEVER_CAME};
 use crate::issues::{Issue, IssueCode, IssueList, IssueState, OrderForm};
 
 /// The subject of [`IssueCode::CancelRejected`] if an operator, and not the shop, has cancelled.
@@ -115,7 +116,7 @@ fn own_message(before: &Ledger, event: &LedgerEvent, erp: Capabilities) -> Optio
         }
         LedgerEvent::Paid(..) | LedgerEvent::Overpaid(..) => Some(MessageType::PaymentReceived),
         // The ERP cannot be told of the reversal of a payment that staff have booked by hand.
-        LedgerEvent::PaymentReversed(payment, _) => {
+        LedgerEvent::PaymentReversed(payment, _) | LedgerEvent::PaymentWithdrawn(payment, _) => {
             let is_sent = erp.reverses_payments && payment.id.is_some();
             is_sent.then_some(MessageType::PaymentReversed)
         }
@@ -656,7 +657,12 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
     let issue = issue
         .detail("The order is cancelled. Which of these is true of that money?")
         .forms(&[OrderForm::ReturnedMoney, OrderForm::Reversal]);
-    Some(issue.choices(&[REFUND, RETURNED, CHARGED_BACK, REOPEN]))
+    let issue = issue.choices(&[REFUND, RETURNED, CHARGED_BACK, REOPEN]);
+    Some(money_issues::offering_withdrawal(
+        issue,
+        "It never came",
+        ledger,
+    ))
 }
 
 /// The sum of the shop's refunds that are not in the ledger, because each waits in an open issue.
@@ -711,6 +717,8 @@ fn goods_stopped(issues: &IssueList, ledger: &Ledger, erp: Capabilities) -> Opti
     let stop = money_issues::stop_to_report(issues, ledger)?;
 
     let reason = match stop {
+        // An operator has explained this hold, and it ends when the shop has the money.
+        Stop::OnHold if ledger.awaits_payment_again() => return None,
         Stop::OnHold => {
             // A hold that begins after everything has shipped stops nothing. But if the goods
             // leave in spite of a hold that is already reported, its issue stays.
@@ -754,7 +762,8 @@ fn goods_stopped(issues: &IssueList, ledger: &Ledger, erp: Capabilities) -> Opti
             ),
             ("No, and it is not to be delivered", "cancel the order"),
         ]);
-        return Some(money_issues::offering_reversal(issue, about_goods, ledger));
+        let issue = money_issues::offering_reversal(issue, about_goods, ledger);
+        return Some(money_issues::offering_withdrawal(issue, NEVER_CAME, ledger));
     }
 
     // Resuming a fully refunded order releases nothing.

@@ -13,7 +13,6 @@ use model::order::diff::{self, OrderChange};
 use webhook::ShopWebhook;
 
 use super::rows::order::OrderRow;
-use super::rows::payment;
 use super::rows::refund::RefundRow;
 use super::{decision, stored_ledger};
 use crate::connections::connection::outcome::Outcome;
@@ -284,7 +283,8 @@ pub fn requeue_money(tx: &mut Tx<'_>, row: &OrderRow, ledger: &Ledger) -> Result
     // the message of its last payment releases it.
     let wait_has_ended = order.waits_for_payment() && !ledger.awaits_payment();
 
-    let payments = payment::of_order(tx.db, &tx.request.tenant_id, &row.order_id)?;
+    let tenant_id = &tx.request.tenant_id;
+    let payments = stored_ledger::standing_payments(tx.db, tenant_id, &row.order_id, ledger)?;
     for (index, stored) in payments.iter().enumerate() {
         let is_last_payment = index + 1 == payments.len();
         let releases_order = is_last_payment && wait_has_ended;
@@ -297,7 +297,7 @@ pub fn requeue_money(tx: &mut Tx<'_>, row: &OrderRow, ledger: &Ledger) -> Result
         enqueue_in_new_operation(tx, row, notice, ledger)?;
     }
 
-    let erp = connectors::capabilities(tx.db, &tx.request.tenant_id)?;
+    let erp = connectors::capabilities(tx.db, tenant_id)?;
     for entry in ledger.reversals() {
         let reversed_payment = payments
             .iter()

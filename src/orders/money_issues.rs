@@ -13,7 +13,10 @@ use model::refund::ReturnedVia;
 use rust_decimal::Decimal;
 
 use super::decision::issue_about_amount;
-use crate::issues::{Choice, Issue, IssueCode, IssueList, PAYS_AFTER_ALL, TAKEN_BACK};
+use crate::issues::{Choice, Issue, IssueCode, IssueList, OrderForm, PAYS_AFTER_ALL, TAKEN_BACK};
+
+/// The answer to the question whether the customer has taken back money that was never paid.
+pub(super) const NEVER_CAME: &str = "No, the money never came";
 
 /// Raises the issue of a paid order that goes on hold after it has shipped, and ends that issue
 /// when a reversal is recorded.
@@ -47,7 +50,7 @@ pub fn on_event(issues: &mut IssueList, event: &LedgerEvent, ledger: &Ledger) {
     let mut known = issues.0.iter();
     let is_reported = known.any(|(issue, _)| issue.code == IssueCode::GoodsStopped);
     if is_all_shipped && !is_reported {
-        issues.raise(Issue::new(CODE));
+        issues.raise(offering_withdrawal(Issue::new(CODE), NEVER_CAME, ledger));
     } else if waits_for_reversed_money {
         // The review that follows gives this issue its text.
         issues.raise(Issue::new(IssueCode::GoodsStopped).subject(Stop::OnHold.as_str()));
@@ -83,6 +86,23 @@ pub fn offering_reversal(issue: Issue, detail: &str, ledger: &Ledger) -> Issue {
         Some(currency) => issue.amount(money_at_stake(ledger), currency),
         None => issue,
     }
+}
+
+/// Gives an issue that asks about a paid order's money this further `answer`, if the order may have
+/// been marked as paid by mistake. The issue must have its other choices already.
+pub(super) fn offering_withdrawal(mut issue: Issue, answer: &str, ledger: &Ledger) -> Issue {
+    if !ledger.may_withdraw_payment() {
+        return issue;
+    }
+
+    let mut choices = issue.offered_choices();
+    let step = "withdraw the payment here, which makes the order unpaid again";
+    choices.insert(1, Choice::new(answer, step));
+    issue.params.choices = choices;
+
+    let mut forms = issue.offered_forms().to_vec();
+    forms.insert(1, OrderForm::Withdrawal);
+    issue.forms(&forms)
 }
 
 /// What the customer could take back. Net paid counts a refund as returned until somebody says

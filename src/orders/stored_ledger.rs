@@ -11,7 +11,7 @@ use rust_decimal::Decimal;
 
 use super::rows::order::booked_by_hand::{ManualBooking, ManualKind, ManualLine};
 use super::rows::order::{self, FIRST_VERSION, OrderRow};
-use super::rows::payment::{self, Payment};
+use super::rows::payment::{self, Payment, PaymentRow};
 use super::rows::refund::{self, Refund, RefundRow};
 use super::rows::shipment::{self, Shipment};
 use crate::db::{Db, DbError};
@@ -107,8 +107,13 @@ fn rebuild(
     };
 
     let mut reversals = Vec::new();
+    let mut withdrawn_payments = Vec::new();
     for stored in row.stored_reversals()? {
-        reversals.push(stored.entry()?);
+        if stored.is_withdrawal {
+            withdrawn_payments.push(stored.entry()?);
+        } else {
+            reversals.push(stored.entry()?);
+        }
     }
 
     let mut ledger = Ledger::from_stored(StoredLedger {
@@ -116,6 +121,7 @@ fn rebuild(
         state: row.state(),
         paid,
         reversals,
+        withdrawn_payments,
         refunds: refunds.with_split,
         reduced_lines: read_reduced_lines(row)?,
         shipments,
@@ -197,6 +203,21 @@ fn was_deleted_by_hand(refund: &RefundRow, order: &OrderRow, bookings: &[ManualB
         .any(|booking| booking.subject == deletion.subject)
 }
 
+/// The rows of an order's payments, oldest first, without those that were withdrawn.
+pub fn standing_payments(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+    ledger: &Ledger,
+) -> Result<Vec<PaymentRow>, DbError> {
+    let mut rows = payment::of_order(db, tenant_id, order_id)?;
+    for withdrawn in ledger.withdrawn_payments() {
+        rows.retain(|row| withdrawn.payment_id.as_ref() != Some(&row.payment_id));
+    }
+
+    Ok(rows)
+}
+
 /// The payments that make up what a ledger counts as paid, oldest first. One that was booked by
 /// hand comes last.
 pub fn payments(
@@ -206,7 +227,7 @@ pub fn payments(
     ledger: &Ledger,
 ) -> Result<Vec<ReversedPayment>, DbError> {
     let mut payments = Vec::new();
-    for stored in payment::of_order(db, tenant_id, order_id)? {
+    for stored in standing_payments(db, tenant_id, order_id, ledger)? {
         let payment: Payment = order::read(&stored.document)?;
         payments.push(ReversedPayment {
             id: Some(stored.payment_id),

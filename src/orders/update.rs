@@ -172,7 +172,11 @@ impl<'a> Update<'a> {
                 releases_hold,
             }),
 
-            (LedgerEvent::PaymentReversed(payment, reversal), _) => Ok(Notice::PaymentReversed {
+            (
+                LedgerEvent::PaymentReversed(payment, reversal)
+                | LedgerEvent::PaymentWithdrawn(payment, reversal),
+                _,
+            ) => Ok(Notice::PaymentReversed {
                 payment_id: payment.id.as_deref().unwrap_or_default(),
                 payment_reference: payment.reference.as_deref(),
                 reversal,
@@ -314,6 +318,12 @@ fn problem_of(rejection: LedgerRejection, event: &LedgerEvent, row: &OrderRow) -
         LedgerRejection::DuplicateReversal => (
             Code::DuplicateReversal,
             "A reversal with this reference was recorded with another idempotency key.".to_owned(),
+        ),
+        LedgerRejection::NotWithdrawable => (
+            Code::OrderClosed,
+            "That is possible only while the order is on hold or cancelled, for its only payment, \
+             and before any money has gone back. Otherwise reverse the payment."
+                .to_owned(),
         ),
         LedgerRejection::UnknownRefund => (
             Code::OrderClosed,

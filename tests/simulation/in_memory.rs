@@ -501,7 +501,7 @@ impl Service {
             InboxCommand::Create => unreachable!("the order is imported"),
             InboxCommand::Replace(_) => self.apply(&LedgerEvent::Replaced(Box::new(read(body))))?,
             InboxCommand::Amend(_) => self.apply(&LedgerEvent::Amended(Box::new(read(body))))?,
-            InboxCommand::Pay => {
+            InboxCommand::Pay | InboxCommand::PayAgain(_) => {
                 self.apply(&LedgerEvent::Paid(PAYMENT_NAME.to_owned(), read(body)))?;
             }
             InboxCommand::Refund(id) => {

@@ -104,6 +104,7 @@ impl Shop {
                 method: format!("{:?}", self.method),
                 reference: PAYMENT_NAME.to_owned(),
                 deferred: self.method != Method::Card,
+                has_paid_status: matches!(self.status, Status::Processing | Status::Completed),
             }),
             refund_ids: self
                 .refunds

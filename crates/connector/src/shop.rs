@@ -314,6 +314,9 @@ pub struct ShopPayment {
     pub reference: String,
     /// Whether this method is paid long after the purchase, like cash on delivery.
     pub deferred: bool,
+    /// Whether the order has a status that only a paid order gets. A shop keeps `paid_at` when staff
+    /// take that status back.
+    pub has_paid_status: bool,
 }
 
 /// A refund in the shop.

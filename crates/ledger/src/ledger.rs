@@ -26,6 +26,7 @@ mod stored;
 mod surplus;
 #[cfg(test)]
 pub(crate) mod tests;
+mod withdrawal;
 
 pub use assignment::{RefundedGoods, UnclearRefund};
 pub use balance::Balance;
@@ -54,6 +55,7 @@ pub struct Ledger {
     /// When the customer made the payment that was booked by hand.
     paid_by_hand_at: Option<Timestamp>,
     reversals: Vec<ReversalEntry>,
+    withdrawn_payments: Vec<ReversalEntry>,
     refunds: Vec<RefundEntry>,
     reduced_lines: BTreeSet<String>,
     shipments: Vec<Shipment>,

@@ -349,6 +349,7 @@ fn a_step_that_the_service_can_take_has_its_form() {
 
         for (step, form) in [
             ("record the reversal here", OrderForm::Reversal),
+            ("withdraw the payment here", OrderForm::Withdrawal),
             ("as a further payment", OrderForm::FurtherPayment),
             ("returned outside the shop", OrderForm::ReturnedMoney),
             ("cancel the order.", OrderForm::Cancellation),

@@ -4,7 +4,8 @@ use order_service::commands::amend_order::AmendOrder;
 use order_service::connections::connection::{Connection, Destination};
 use serde_json::{Value, json};
 use support::http::{Caller, Response};
-use support::relay::{ManualRelay, order, remote, set, submit};
+use support::relay::{ManualRelay, connect_sandbox, order, remote, set, submit};
+use support::woocommerce::{Capture, Woo, inbox, work};
 use support::world::{TENANT, World, on_both_databases};
 
 use super::VIEW_SCOPES;
@@ -148,6 +149,45 @@ on_both_databases! {
         fixture.operator = Operator::with(&world, VIEW_SCOPES).await;
         assert!(!fixture.page().await.contains("/money"));
         fixture.record(&page, "viewer", "returned", "1").await.expect(403);
+    }
+
+    async fn a_transfer_that_never_came_leaves_the_order_unpaid_until_the_shop_marks_it_again(world: World) {
+        let (shop, inbox) = (Woo::connect(&world), inbox(&world, &[]));
+        connect_sandbox(&world, TENANT);
+        let save = async |hour: u8, status: &str| {
+            let mut order = Capture::read("12c").json();
+            order["status"] = json!(status);
+            order["date_modified_gmt"] = json!(format!("2026-12-18T{hour}:00:00"));
+            shop.send_order(&order).await;
+            work(&world, &inbox).await;
+            ManualRelay::new(&world, &[]).drain(&world).await;
+        };
+        save(10, "processing").await;
+        save(11, "on-hold").await;
+
+        let fixture = Fixture {
+            shop: world.caller(TENANT, "reader", &["orders:read"]),
+            operator: Operator::new(&world).await,
+            order_id: world.rows("SELECT order_id FROM orders")[0]["order_id"].as_str().expect("an id").to_owned(),
+        };
+        let page = fixture.page().await;
+        assert_shows(&page, &["No, the money never came", "#withdrawal", "Withdraw the payment"]);
+        let total = values(&page, "netPaid")[0];
+        fixture.record(&page, "never", "never_came", total).await.expect(303);
+
+        // The shop keeps its date of payment, which records nothing while the order is on hold.
+        save(12, "on-hold").await;
+        let balance = fixture.balance().await;
+        assert_eq!(["paid", "reversed", "stopReason"].map(|name| &balance[name]), ["0", "0", "on_hold"]);
+        assert_eq!((world.count("issues"), world.count("outbox WHERE kind = 'payment.reversed'")), (0, 1));
+        let page = fixture.page().await;
+        assert!(page.contains("it is unpaid, and on hold") && !page.contains("Disputed"), "{page}");
+
+        save(13, "processing").await;
+        save(14, "processing").await;
+        let balance = fixture.balance().await;
+        assert_eq!((&balance["owed"], &balance["mayShip"]), (&json!("0"), &json!(true)));
+        assert_eq!((world.count("payments"), world.count("issues")), (2, 0));
     }
 
     async fn a_chargeback_stops_the_goods_until_a_further_payment(world: World) {

@@ -508,6 +508,7 @@ impl ShopCase {
             method: "card".into(),
             reference: "pi_1".into(),
             deferred: false,
+            has_paid_status: true,
         };
         let refund = |id: &str, amount| ShopRefund {
             id: id.into(),

@@ -230,8 +230,15 @@ fn payment(body: &Json, order_id: &str) -> Option<ShopPayment> {
     // A plugin's cash on delivery has no transaction, and counts as paid on completion.
     let paid_on_completion =
         transaction.is_none() && text(body, "date_paid_gmt") == text(body, "date_completed_gmt");
+    // These are the statuses with which WooCommerce sets the date of payment.
+    let has_paid_status = match body.text("status") {
+        Some("completed") => true,
+        Some("processing") => method != "cod",
+        _ => false,
+    };
     Some(ShopPayment {
         paid_at,
+        has_paid_status,
         deferred: DEFERRED_METHODS.contains(&method.as_ref()) || paid_on_completion,
         method: method.into_owned(),
         reference: transaction.map_or_else(|| order_id.to_owned(), String::from),
@@ -275,6 +282,23 @@ pub(super) fn admin_page(home: &str, order_id: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_date_of_payment_outlasts_the_status_that_has_set_it() {
+        for (method, status, has_paid_status) in [
+            ("bacs", "processing", true),
+            ("bacs", "on-hold", false),
+            ("bacs", "cancelled", false),
+            ("cod", "processing", false),
+            ("cod", "completed", true),
+        ] {
+            let payload = format!(
+                r#"{{"status":"{status}","payment_method":"{method}","date_paid_gmt":"2026-03-02T12:00:00"}}"#
+            );
+            let found = payment(&parse_json(&payload).unwrap(), "7").unwrap();
+            assert_eq!(found.has_paid_status, has_paid_status, "{method} {status}");
+        }
+    }
 
     #[test]
     fn an_error_instead_of_an_order_names_its_cause() {

@@ -60,6 +60,8 @@ struct Page {
     /// The methods that a further payment can have.
     payment_methods: Vec<String>,
     reversal_forms: Vec<ReversalForm>,
+    /// The amount of the order's only payment, if an operator can withdraw that.
+    withdrawable: Option<Decimal>,
     lines: Vec<Line>,
     row: OrderRow,
     ledger: Ledger,
@@ -241,6 +243,10 @@ fn read(
             Vec::new()
         },
         payment_methods,
+        withdrawable: payments
+            .iter()
+            .find(|payment| ledger.is_withdrawable(payment))
+            .map(|payment| payment.amount),
         reversal_forms: if layout.may_decide {
             ReversalForm::all(&ledger, payments, capabilities)
         } else {
@@ -328,6 +334,7 @@ fn stop(ledger: &Ledger) -> Option<&'static str> {
         Stop::AwaitingPayment => "it waits for its payment",
         Stop::Underpaid => "it was raised after its payment, and the rest is unpaid",
         Stop::PaymentReversed => "a payment was reversed, and the order is not paid in full",
+        Stop::OnHold if ledger.awaits_payment_again() => "it is unpaid, and on hold in the shop",
         Stop::OnHold => "it is on hold or marked as refunded in the shop",
     })
 }

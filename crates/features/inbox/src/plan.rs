@@ -242,6 +242,8 @@ pub enum InboxCommand {
     Replace(i64),
     /// `payments.create`.
     Pay,
+    /// `payments.create`, after so many payments were withdrawn.
+    PayAgain(usize),
     /// `orders.amend` on this version of the order.
     Amend(i64),
     /// `orders.cancel`, with [`OurOrder::reopened_version`]. Unlike the current version, that stays
@@ -268,6 +270,7 @@ impl fmt::Display for InboxCommand {
             InboxCommand::Create => formatter.write_str("create"),
             InboxCommand::Replace(version) => write!(formatter, "change-{version}"),
             InboxCommand::Pay => formatter.write_str("paid"),
+            InboxCommand::PayAgain(withdrawn) => write!(formatter, "paid-again-{withdrawn}"),
             InboxCommand::Amend(version) => write!(formatter, "amend-{version}"),
             InboxCommand::Cancel(None) => formatter.write_str("cancel"),
             InboxCommand::Cancel(Some(version)) => write!(formatter, "cancel-{version}"),

@@ -496,7 +496,7 @@ impl EventJob<'_> {
 
         match command {
             InboxCommand::Create => self.submit_as::<CreateOrder>(command, request).await,
-            InboxCommand::Pay => {
+            InboxCommand::Pay | InboxCommand::PayAgain(_) => {
                 self.submit_as::<FromShop<CreatePayment>>(command, request)
                     .await
             }

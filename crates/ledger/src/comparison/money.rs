@@ -48,7 +48,9 @@ pub(super) fn compare(
 
     // A customer who buys on account pays the ERP's invoice, and the shop never hears of it.
     let has_payment = ledger.paid() + ledger.paid_ahead() > Decimal::ZERO;
-    if !has_payment && ledger.stop() != Some(Stop::AwaitingPayment) {
+    let expects_payment =
+        ledger.stop() == Some(Stop::AwaitingPayment) || !ledger.withdrawn_payments().is_empty();
+    if !has_payment && !expects_payment {
         comparison.skipped.push(Figure::NetPaid);
         return;
     }

@@ -27,6 +27,9 @@ pub enum LedgerEvent {
     Overpaid(String, Payment),
     /// This payment is taken back, in full or in part.
     PaymentReversed(ReversedPayment, Reversal),
+    /// An operator says that the money of this payment has never come. An ERP that has the payment
+    /// is sent this reversal.
+    PaymentWithdrawn(ReversedPayment, Reversal),
     /// An operator allows an underpaid order to ship without the amount that is unpaid now.
     UnderpaymentAccepted,
     /// The customer gets the refund with this id.
@@ -69,6 +72,8 @@ pub enum LedgerRejection {
     ReversalTooHigh(Decimal),
     /// The order already has a reversal with that reference.
     DuplicateReversal,
+    /// The payment [cannot be withdrawn](Ledger::is_withdrawable).
+    NotWithdrawable,
     /// The order has no refund with that id.
     UnknownRefund,
     /// The refund leaves no doubt which pieces of that line it is for.
@@ -90,6 +95,9 @@ impl Ledger {
             LedgerEvent::Overpaid(_, payment) => next.add_payment(payment)?,
             LedgerEvent::PaymentReversed(payment, reversal) => {
                 next.add_reversal(payment, reversal)?;
+            }
+            LedgerEvent::PaymentWithdrawn(payment, reversal) => {
+                next.withdraw_payment(payment, reversal)?;
             }
             LedgerEvent::UnderpaymentAccepted => next.accepted_unpaid = self.balance().unpaid(),
             LedgerEvent::Refunded(id, refund) => next.add_refund(id, refund)?,
@@ -415,8 +423,9 @@ impl Ledger {
     fn update_payment_marks(&mut self, before: &Ledger) {
         let is_paid = self.balance().is_paid();
 
-        // The event has made a paid order underpaid, for example by raising its total.
-        if before.balance().is_paid() && !is_paid {
+        // The event has made a paid order underpaid, for example by raising its total. An order
+        // whose payment is withdrawn has never been paid.
+        if before.balance().is_paid() && !is_paid && !self.paid.is_zero() {
             self.was_paid_in_full = true;
         }
 

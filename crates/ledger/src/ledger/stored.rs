@@ -19,6 +19,8 @@ pub struct StoredLedger {
     pub paid: Decimal,
     /// See [`Ledger::reversals`].
     pub reversals: Vec<ReversalEntry>,
+    /// See [`Ledger::withdrawn_payments`].
+    pub withdrawn_payments: Vec<ReversalEntry>,
     /// See [`Ledger::refunds`].
     pub refunds: Vec<RefundEntry>,
     /// See [`Ledger::reduced_lines`].
@@ -49,6 +51,7 @@ impl StoredLedger {
             state: OrderState::Accepted,
             paid: Decimal::ZERO,
             reversals: Vec::new(),
+            withdrawn_payments: Vec::new(),
             refunds: Vec::new(),
             reduced_lines: BTreeSet::new(),
             shipments: Vec::new(),
@@ -75,6 +78,7 @@ impl Ledger {
             paid_ahead: Decimal::ZERO,
             paid_by_hand_at: None,
             reversals: stored.reversals,
+            withdrawn_payments: stored.withdrawn_payments,
             refunds: stored.refunds,
             reduced_lines: stored.reduced_lines,
             shipments: stored.shipments,
@@ -96,6 +100,7 @@ impl Ledger {
             state: self.state,
             paid: self.paid,
             reversals: self.reversals,
+            withdrawn_payments: self.withdrawn_payments,
             refunds: self.refunds,
             reduced_lines: self.reduced_lines,
             shipments: self.shipments,

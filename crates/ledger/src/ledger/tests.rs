@@ -99,6 +99,15 @@ pub(crate) fn play(steps: &str) -> Result<Ledger, LedgerRejection> {
             let reversal = format!(r#"{{"reference":"{amount}","amount":"{amount}"}}"#);
             LedgerEvent::PaymentReversed(payment, parse(&reversal))
         }
+        ["withdraw", amount] => {
+            let payment = ReversedPayment {
+                id: Some(String::new()),
+                reference: None,
+                amount: amount.parse().unwrap(),
+            };
+            let reversal = format!(r#"{{"reference":"never","amount":"{amount}"}}"#);
+            LedgerEvent::PaymentWithdrawn(payment, parse(&reversal))
+        }
         ["via", id, via] => {
             let via = model::refund::ReturnedVia::from_text(via).unwrap();
             LedgerEvent::RefundReturned(id.to_owned(), via)

@@ -39,7 +39,9 @@ impl Sale {
             return false;
         }
 
-        ledger.reversals().is_empty() || !self.lacks(Unreported::Reversals)
+        let has_reversal =
+            !ledger.reversals().is_empty() || !ledger.withdrawn_payments().is_empty();
+        !has_reversal || !self.lacks(Unreported::Reversals)
     }
 
     /// Whether it is certain that the customer has no goods, so that the order can be cancelled.

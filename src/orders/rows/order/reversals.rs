@@ -25,6 +25,9 @@ pub struct StoredReversal {
     pub document: String,
     /// When it was recorded.
     pub created_at: Timestamp,
+    /// Whether it [withdraws](ledger::Ledger::withdrawn_payments) its payment.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_withdrawal: bool,
 }
 
 impl StoredReversal {

@@ -22,7 +22,7 @@ use order_service::issues::{self, Issue, IssueCode, IssueList, IssueState, of_co
 use order_service::orders::lifecycle::{self, ErpBacklog, Sender};
 use order_service::orders::rows::order::{self, OrderRow};
 use order_service::orders::rows::order_check::{self, Check, STAFF, Verdict};
-use order_service::orders::rows::payment::{self, PaymentRow};
+use order_service::orders::rows::payment::PaymentRow;
 use order_service::orders::stored_ledger;
 
 use super::plan::{self, SaleFacts};
@@ -79,7 +79,8 @@ impl Ours {
     ) -> Result<Ours, DbError> {
         let tenant_id = &erp.tenant_id;
         let ledger = stored_ledger::load(db, tenant_id, &row)?;
-        let stored_payments = payment::of_order(db, tenant_id, &row.order_id)?;
+        let stored_payments =
+            stored_ledger::standing_payments(db, tenant_id, &row.order_id, &ledger)?;
         let payments = recorded_payments(&stored_payments)?;
         let backlog = lifecycle::backlog(db, tenant_id, &row, read_at)?;
 
@@ -526,7 +527,8 @@ fn attributed_money(
             continue;
         };
         let ledger = stored_ledger::load_without_goods(db, tenant_id, &row)?;
-        let payments = recorded_payments(&payment::of_order(db, tenant_id, &row.order_id)?)?;
+        let rows = stored_ledger::standing_payments(db, tenant_id, &row.order_id, &ledger)?;
+        let payments = recorded_payments(&rows)?;
         others.push(customer_order(&row, &ledger, &payments));
     }
 

@@ -163,6 +163,7 @@ impl StoredIssueView {
                 OrderForm::FurtherPayment => ("money", "Record a further payment"),
                 OrderForm::ReturnedMoney => ("money", "Record money returned outside the shop"),
                 OrderForm::Reversal => ("reversal", "Record a chargeback or other reversal"),
+                OrderForm::Withdrawal => ("withdrawal", "The money never came"),
                 OrderForm::Cancellation if may_cancel => ("cancel", "Cancel the order"),
                 OrderForm::Cancellation => continue,
             };

@@ -124,7 +124,7 @@ impl InboxPlanner<'_> {
     /// counts that money as missing. A status proves no reversal, so only an operator records one.
     fn check_failed_payment(&mut self, ours: &OurOrder) {
         let ledger = &ours.ledger;
-        if ledger.awaits_payment() {
+        if ledger.awaits_payment() || ledger.awaits_payment_again() {
             return;
         }
 
@@ -472,7 +472,7 @@ impl InboxPlanner<'_> {
         let is_shipped =
             ours.ledger.fulfilment() == Fulfilment::Shipped && ours.is_in_erp_or_on_its_way();
         let shop_awaits_completion = current.stage == Stage::Purchased
-            && current.payment.is_some()
+            && self.shops_payment(ours).is_some()
             && !current.completed
             && !current.deleted;
         if !is_shipped || !shop_awaits_completion {
@@ -491,7 +491,10 @@ impl InboxPlanner<'_> {
         let has_submitted_change = self.has_submitted(|command| {
             matches!(
                 command,
-                InboxCommand::Pay | InboxCommand::Refund(_) | InboxCommand::Reopen(_)
+                InboxCommand::Pay
+                    | InboxCommand::PayAgain(_)
+                    | InboxCommand::Refund(_)
+                    | InboxCommand::Reopen(_)
             )
         });
         if has_submitted_change {

@@ -1,4 +1,5 @@
-//! The payment of an order. A shop's order is paid once, as a whole.
+//! The payment of an order. A shop's order is paid once, as a whole, unless an operator withdraws
+//! that payment.
 
 use connector::shop::{ShopPayment, ShopRefund};
 use ledger::OrderState;
@@ -53,8 +54,8 @@ impl InboxPlanner<'_> {
             return;
         }
 
-        let current = &self.facts.current;
-        let (Some(payment), Some((total, currency))) = (&current.payment, current.total) else {
+        let in_shop = self.shops_payment(ours);
+        let (Some(payment), Some((total, currency))) = (&in_shop, self.facts.current.total) else {
             // This snapshot shows no payment, but that does not undo one that was seen earlier.
             self.keep_issues(LEFT_TO_OPERATOR);
             self.keep_issues(WAITING);
@@ -101,6 +102,30 @@ impl InboxPlanner<'_> {
         self.submit_payment(ours, &to_record);
     }
 
+    /// The payment that the shop's order shows.
+    ///
+    /// Staff mark a transfer as paid on Monday by mistake, and an operator withdraws that payment. The
+    /// shop keeps Monday as the date of payment for good. So only the order's status shows that the
+    /// money has arrived on Friday, which is a new payment with Friday's date.
+    pub(super) fn shops_payment(&self, ours: &OurOrder) -> Option<ShopPayment> {
+        let current = &self.facts.current;
+        let payment = current.payment.clone()?;
+
+        let withdrawn = ours.ledger.withdrawn_payments().len();
+        if withdrawn == 0 {
+            return Some(payment);
+        }
+        if !payment.has_paid_status {
+            return None;
+        }
+
+        Some(ShopPayment {
+            paid_at: current.modified_at.unwrap_or(self.facts.received_at),
+            reference: format!("{}-{}", payment.reference, withdrawn + 1),
+            ..payment
+        })
+    }
+
     /// Sends the refunds that came before the payment, as far as they fit into `unpaid`, the part
     /// of the total that the payment does not cover.
     ///
@@ -140,7 +165,11 @@ impl InboxPlanner<'_> {
             body["inFull"] = json!(true);
         }
 
-        let Some(rejection) = self.submit(InboxCommand::Pay, &body) else {
+        let command = match ours.ledger.withdrawn_payments().len() {
+            0 => InboxCommand::Pay,
+            withdrawn => InboxCommand::PayAgain(withdrawn),
+        };
+        let Some(rejection) = self.submit(command, &body) else {
             return;
         };
 

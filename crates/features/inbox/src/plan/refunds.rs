@@ -618,7 +618,7 @@ impl<'a> InboxPlanner<'a> {
             return issue;
         };
 
-        let precedes_shop_payment = match &current.payment {
+        let precedes_shop_payment = match &self.shops_payment(ours) {
             Some(payment) => self.is_refund_before_payment(ours, refund, payment),
             None => true,
         };

@@ -3,10 +3,13 @@
 
 use chrono::TimeDelta;
 use connector::shop::{ShopPayment, ShopRefundLine};
-use ledger::{CancelledBy, Fulfilment, Ledger, LedgerEvent, OrderState, StoredLedger};
+use ledger::{
+    CancelledBy, Fulfilment, Ledger, LedgerEvent, OrderState, ReversalEntry, StoredLedger,
+};
 use model::body::Body;
 use model::money::{Currency, exact};
 use model::order::{Address, Order};
+use model::payment::Reversal;
 use order_service::issues::{IssueCode as C, refund_subject};
 use serde_json::{Value, json};
 
@@ -153,6 +156,7 @@ impl InboxFacts {
             method: "card".to_owned(),
             reference: "pi_1".to_owned(),
             deferred,
+            has_paid_status: true,
         };
         self.with(|facts| facts.current.payment = Some(payment))
     }
@@ -622,6 +626,25 @@ fn payments() {
         ("a smaller total changes nothing", paid().issue(of(C::PaymentMismatch, 25), IssueState::Open), "!payment_mismatch"),
         ("rejected otherwise", paid().submitted(InboxCommand::Pay, Some(Code::Forbidden)), "!payment_not_sent"),
         ("booked by hand", paid().closed(C::PaymentNotSent), ""),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn a_withdrawn_payment_is_recorded_again_only_when_the_status_says_paid() {
+    let entry = ReversalEntry {
+        payment_id: Some("first".to_owned()),
+        reversal: Reversal { reference: "never".to_owned(), amount: 20.into(), reason: None, reversed_at: None },
+    };
+    let resumed = || in_sync().paid(true).then().stored(|ledger| (ledger.withdrawn_payments, ledger.on_hold) = (vec![entry.clone()], true));
+    let unpaid = || resumed().with(|facts| facts.current.payment.as_mut().unwrap().has_paid_status = false);
+    check(vec![
+        ("still on hold", unpaid().with(|facts| facts.current.on_hold = true), ""),
+        ("the money has arrived", resumed(), "paid-again-1 release-1"),
+        ("only once", resumed().stored(|ledger| ledger.paid = 20.into()), "release-1"),
+        ("cash on delivery goes on unpaid", unpaid(), "release-1"),
+        ("cancelled", unpaid().stage(Stage::Cancelled), "cancel"),
+        ("failed", unpaid().stage(Stage::Failed), ""),
     ]);
 }
 
