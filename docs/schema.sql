@@ -210,6 +210,7 @@ CREATE TABLE order_checks (
     requested_at        TIMESTAMP,
     failing_since       TIMESTAMP,
     invoicing_waits_for TEXT,
+    unbooked_since      TIMESTAMP,
     PRIMARY KEY (tenant_id, order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
 CREATE INDEX order_checks_by_verdict ON order_checks (tenant_id, verdict, ordered_at, order_id)
@@ -220,6 +221,8 @@ CREATE INDEX order_checks_of_all_tenants ON order_checks (due_at, tenant_id)
     WHERE due_at IS NOT NULL;
 CREATE INDEX order_checks_requested ON order_checks (tenant_id, requested_at)
     WHERE requested_at IS NOT NULL;
+CREATE INDEX order_checks_unbooked ON order_checks (tenant_id, unbooked_since)
+    WHERE unbooked_since IS NOT NULL;
 CREATE INDEX order_checks_waiting ON order_checks (tenant_id, invoicing_waits_for)
     WHERE invoicing_waits_for IS NOT NULL;
 

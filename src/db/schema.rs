@@ -158,6 +158,7 @@ diesel::table! {
         requested_at -> Nullable<Timestamp>,
         failing_since -> Nullable<Timestamp>,
         invoicing_waits_for -> Nullable<Text>,
+        unbooked_since -> Nullable<Timestamp>,
     }
 }
 

@@ -31,7 +31,7 @@ pub use lines::MatchedLine;
 pub(crate) use lines::QUANTITY_DIGITS;
 pub use money::{
     MoneyBooking, MoneyOrigin, MoneyStatus, OpenItem, SaleMoney, UnassignedMoney, payout_name,
-    reversal_name,
+    payout_name_of, reversal_name,
 };
 pub use unreported::Unreported;
 

@@ -14,6 +14,7 @@ use crate::id::{OrderId, TenantId};
 use crate::{on_db, text_enum};
 
 pub mod queue;
+pub mod unbooked;
 
 /// An order gets routine checks for this long after its last change. The first pass goes back as far.
 pub const RECENT: Duration = Duration::from_hours(30 * 24);
@@ -56,6 +57,8 @@ struct Row {
     comparison: Option<String>,
     checked_at: Option<Timestamp>,
     invoicing_waits_for: Option<String>,
+    /// The date of the oldest [`unbooked`] money in `comparison`.
+    unbooked_since: Option<Timestamp>,
 }
 
 impl Row {
@@ -64,6 +67,7 @@ impl Row {
         comparison: None,
         checked_at: None,
         invoicing_waits_for: None,
+        unbooked_since: None,
     };
 }
 
@@ -93,11 +97,14 @@ pub fn save(
         .comparison
         .as_ref()
         .map(|comparison| comparison.to_json().to_string());
+    let unbooked = unbooked::of_check(db, tenant_id, order, check)?;
+
     let row = Row {
         verdict: check.verdict,
         comparison,
         checked_at: check.checked_at,
         invoicing_waits_for: check.invoicing_waits_for.clone(),
+        unbooked_since: unbooked.iter().map(|money| money.since).min(),
     };
     on_db!(&mut *db, conn => diesel::insert_into(order_checks::table)
         .values((key(tenant_id, &order.order_id, order.created_at), &row))

@@ -31,6 +31,7 @@ fn every_page_is_accessible() {
         let message = format!("/desk/messages/{message_id}");
         let pages = [
             "/desk",
+            "/desk/unbooked",
             "/desk/orders",
             &order,
             &differing,

@@ -787,4 +787,20 @@ on_either_database! {
         let net_paid = r#"Net paid</th><td class="number">20.00 EUR</td><td class="number">30.00 EUR"#;
         assert!(page.contains(net_paid) && page.contains("not booked yet"), "{page}");
     }
+
+    async fn the_overview_lists_what_is_not_booked_yet_with_its_age(world: World) {
+        let order = PaidOrder::new(&world).await;
+        let refund_id = order.refund().await;
+        world.database().execute("UPDATE refunds SET created_at = '2020-01-15 12:00:00'");
+        assert_eq!(order.check(&order.credited_sale(&refund_id)), "agrees");
+
+        let operator = Operator::new(&world).await;
+        for path in ["/desk", "/desk/unbooked"] {
+            let page = operator.page(path).await;
+            for text in ["<td>Refund 7</td>", "-10.00 EUR", "2020-01-15T12:00:00", " days</td>"] {
+                assert!(page.contains(text), "{text}: {page}");
+            }
+        }
+        assert!(operator.page("/desk").await.contains(">Not everything is booked yet</span>"));
+    }
 }

@@ -427,7 +427,7 @@ on_either_database! {
         let path = format!("/desk/orders/{}", order.json()["orderId"].as_str().expect("it has an id"));
         desk_request(&browser, Method::GET, &path, &cookie, &[]).await.expect(404);
         desk_request(&browser, Method::GET, &history::page_of_export(&world), &cookie, &[]).await.expect(404);
-        for page in ["/desk", "/desk/orders", "/desk/orders.csv", "/desk/issues", "/desk/connections", "/desk/audit-log"] {
+        for page in ["/desk", "/desk/unbooked", "/desk/orders", "/desk/orders.csv", "/desk/issues", "/desk/connections", "/desk/audit-log"] {
             let text = desk_request(&browser, Method::GET, page, &cookie, &[]).await.expect(200).text();
             assert!(!text.contains("cus_123") && !text.contains("ord_"), "{page}: {text}");
         }

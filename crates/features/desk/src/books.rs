@@ -8,13 +8,18 @@ use order_service::orders::rows::order_check::Verdict;
 use order_service::orders::verdicts::{self, Checking, VerdictCounts};
 
 use super::badge::{self, Badge, Tone};
+use super::unbooked::UnbookedTable;
 
-/// A tenant's verdicts and debts.
+/// The overview shows the unbooked money of this many orders.
+const UNBOOKED_ORDERS: i64 = 5;
+
+/// A tenant's verdicts, unbooked money and debts.
 #[derive(Template)]
 #[template(path = "books.html")]
 pub struct BooksSummary {
     checking: Checking,
     counts: VerdictCounts,
+    unbooked: UnbookedTable,
     debts: Vec<Debts>,
 }
 
@@ -23,8 +28,11 @@ impl askama::filters::HtmlSafe for BooksSummary {}
 impl BooksSummary {
     /// Counts and sums a tenant's orders.
     pub fn read(db: &mut Db, tenant_id: &TenantId) -> Result<BooksSummary, DbError> {
+        let checking = verdicts::checking(db, tenant_id)?;
+
         Ok(BooksSummary {
-            checking: verdicts::checking(db, tenant_id)?,
+            checking,
+            unbooked: UnbookedTable::read(db, tenant_id, checking, UNBOOKED_ORDERS)?,
             counts: verdicts::counts(db, tenant_id)?,
             debts: debts::totals(db, tenant_id)?,
         })
@@ -47,6 +55,8 @@ impl BooksSummary {
             Badge(Tone::Bad, "No")
         } else if self.checking != Checking::Running || agrees + accepted == 0 {
             Badge(Tone::Neutral, "Unknown")
+        } else if self.unbooked.orders > 0 {
+            Badge(Tone::Warning, "Not everything is booked yet")
         } else if not_checked > 0 {
             Badge(Tone::Info, "No open difference so far")
         } else if accepted > 0 {

@@ -363,7 +363,7 @@ impl CheckView {
 }
 
 /// `Payment pi_1` or `Refund 117`, from the name in a comparison.
-fn label_of_money(name: &str) -> String {
+pub fn label_of_money(name: &str) -> String {
     if let Some(reference) = name.strip_prefix("reversal ") {
         return format!("Reversal {reference}");
     }

@@ -36,6 +36,7 @@ mod request;
 mod sign_in;
 mod timeline;
 mod totals;
+mod unbooked;
 
 pub use sign_in::provider::Provider;
 
@@ -60,6 +61,7 @@ pub fn configure(service: &mut web::ServiceConfig) {
             .route("/issues", request::form(issues::bulk::preview))
             .route("/issues/apply", request::form(issues::bulk::apply))
             .route("/orders", request::page(orders::show))
+            .route("/unbooked", request::page(unbooked::show))
             .route("/differences.csv", request::page(differences::download))
             .route("/orders.csv", request::page(orders::download))
             .route("/orders/{orderId}", request::page(order::show))

@@ -152,7 +152,13 @@ impl MoneyBooking {
 /// are recognised by this text, so it must never change.
 #[must_use]
 pub fn payout_name(refund: &RefundEntry) -> String {
-    format!("refund {}", refund.name())
+    payout_name_of(refund.name())
+}
+
+/// The same, for the refund with this [name](RefundEntry::name).
+#[must_use]
+pub fn payout_name_of(refund_name: &str) -> String {
+    format!("refund {refund_name}")
 }
 
 /// What a comparison calls a reversal, such as `reversal dp_1`. Staff can put this name after the

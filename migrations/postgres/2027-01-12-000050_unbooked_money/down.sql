@@ -1,0 +1,1 @@
+ALTER TABLE order_checks DROP COLUMN unbooked_since;
