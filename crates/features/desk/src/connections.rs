@@ -3,6 +3,7 @@
 
 use actix_web::HttpResponse;
 use askama::Template;
+use chrono::TimeDelta;
 use inbox::ShopApis;
 use notify::recipients::{self, Channel, Recipient};
 use order_service::commands::Command;
@@ -17,16 +18,18 @@ use order_service::outbox::relay;
 use order_service::problem::{Code, Problem};
 
 use super::badge::{self, Badge};
+use super::chart::Histogram;
 use super::display::DisplayTime;
 use super::layout::{Layout, with_done};
 use super::request::{DeskContext, html, redirect};
-use super::{command, remote};
+use super::{command, queries, remote};
 
 #[derive(Template)]
 #[template(path = "connections.html")]
 struct Page {
     layout: Layout,
     cards: Vec<Card>,
+    charts: Vec<Histogram>,
     recipients: Vec<Recipient>,
     tested: Option<Tested>,
 }
@@ -122,15 +125,35 @@ async fn page(context: &DeskContext, tested: Option<Tested>) -> Result<HttpRespo
         let cards = all
             .map(|health| Card::read(db, tenant_id, health))
             .collect::<Result<_, _>>()?;
-        Ok((cards, recipients::of_tenant(db, tenant_id)?))
+        let charts = charts(db, tenant_id)?;
+        Ok((cards, charts, recipients::of_tenant(db, tenant_id)?))
     });
-    let (layout, (cards, recipients)) = read.await?;
+    let (layout, (cards, charts, recipients)) = read.await?;
     Ok(html(&Page {
         layout,
         cards,
+        charts,
         recipients,
         tested,
     }))
+}
+
+/// How long messages wait, and how long orders have taken. A chart without data is left out.
+fn charts(db: &mut Db, tenant_id: &TenantId) -> Result<Vec<Histogram>, DbError> {
+    let now = db.now()?;
+    let waiting = queries::waiting(db, tenant_id)?;
+    let ages = waiting.into_iter().map(|since| now - since);
+    let delivery_times = queries::delivery_times(db, tenant_id, now - TimeDelta::days(1))?;
+
+    let mut charts = vec![
+        Histogram::of("Pending messages, by age", ages),
+        Histogram::of(
+            "Delivery time to the ERP, last 24 hours",
+            delivery_times.into_iter(),
+        ),
+    ];
+    charts.retain(|chart| !chart.is_empty());
+    Ok(charts)
 }
 
 /// `POST /desk/connections/pause`.

@@ -1,4 +1,4 @@
-//! `/desk`: the overview of issues, the books, connection health, sales channels and delivery times.
+//! `/desk`: the overview of issues, the books, connection health, and sales channels.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use order_service::orders::rows::order::channels;
 use order_service::problem::Problem;
 
 use super::books::BooksSummary;
-use super::chart::{Column, Histogram, axis_top, columns};
+use super::chart::{Column, axis_top, columns};
 use super::display::{DisplayTime, MAX_COUNT, capped_count, span};
 use super::layout::Layout;
 use super::queries;
@@ -53,8 +53,6 @@ struct Page {
     channels: Vec<Channel>,
     /// The axis labels, one every six hours.
     axis: Vec<DisplayTime>,
-    waiting: Histogram,
-    delivery_times: Histogram,
 }
 
 /// Orders by hour.
@@ -97,7 +95,6 @@ struct OverviewData {
     /// The orders of all channels, by hour.
     hourly: Vec<i64>,
     channels: Vec<Channel>,
-    waiting: Vec<db::Timestamp>,
     delivery_times: Vec<TimeDelta>,
 }
 
@@ -129,14 +126,6 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
         top,
         channels: found.channels,
         axis: hours(now).step_by(6).map(DisplayTime).collect(),
-        waiting: Histogram::of(
-            "Pending messages, by age",
-            found.waiting.into_iter().map(|since| now - since),
-        ),
-        delivery_times: Histogram::of(
-            "Delivery time to the ERP, last 24 hours",
-            found.delivery_times.into_iter(),
-        ),
         layout,
     }))
 }
@@ -177,7 +166,6 @@ fn read(db: &mut Db, tenant_id: &TenantId) -> Result<OverviewData, DbError> {
             .map(|hour| counts.values().map(|counts| counts[hour]).sum())
             .collect(),
         channels: channels(db, tenant_id, counts, now)?,
-        waiting: queries::waiting(db, tenant_id)?,
         delivery_times: queries::delivery_times(db, tenant_id, now - TimeDelta::days(1))?,
     })
 }
