@@ -141,6 +141,8 @@ on_either_database! {
         assert!(crate::desk::page_at(&world, "/desk/connections").await.contains("the webhook returned 404 no_service"));
         check_later(&world, &notifier).await;
         assert_eq!(subjects(), ["[acme] 2 issues need attention"]);
+        let text = slack.with(|slack| slack.0[0].clone());
+        assert!(text.contains("- 2 × order rejected: 2, 1"), "{text}");
 
         reject("3").await;
         notifier.run_once().await.expect("the database works");

@@ -13,8 +13,9 @@ use order_service::background;
 use order_service::config::{Config, Secrets};
 use order_service::connections::connection::{self, Connection, Destination};
 use order_service::db::{Db, DbError, Pools, Timestamp};
-use order_service::id::TenantId;
-use order_service::issues::{self, health};
+use order_service::id::{OrderId, TenantId};
+use order_service::issues::{self, OpenIssue, health};
+use order_service::orders::rows::order::excerpt;
 use order_service::orders::verdicts;
 use smtp::{Email, Mailers, SMTP};
 
@@ -32,6 +33,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The newest issues that a notification describes.
 const MAX_ISSUES: i64 = 500;
+
+/// The newest issues whose orders are read, so that a notification can name them.
+const MAX_ORDERS: usize = 50;
 
 /// Sends the notifications of all tenants.
 pub struct Notifier {
@@ -216,12 +220,20 @@ fn read(
 ) -> Result<(TenantFacts, Option<Connection>), DbError> {
     db.snapshot(|db| {
         let now = db.now()?;
+
+        let newest = issues::list(db, tenant_id, None, MAX_ISSUES)?;
+        let order_ids = newest.iter().filter_map(OpenIssue::order_id);
+        let order_ids: Vec<&OrderId> = order_ids.take(MAX_ORDERS).collect();
+        let order_numbers = excerpt::numbers(db, tenant_id, &order_ids)?;
+
         let facts = TenantFacts {
             now,
             delay,
             connections: health::of_tenant(db, tenant_id)?,
             issue_count: issues::tally(db, tenant_id, i64::MAX)?.count,
             issues: issues::list(db, tenant_id, Some((now - delay, "")), MAX_ISSUES)?,
+            newest,
+            order_numbers,
             differing: verdicts::count_differing(db, tenant_id)?,
             is_in_first_pass: verdicts::is_in_first_pass(db, tenant_id)?,
         };

@@ -1,13 +1,15 @@
 //! Decides which notification a recipient is due, and builds its text. Pure functions.
 //!
-//! A notification has counts, issue codes and connection errors. It quotes no order, because a chat
-//! service is no place for personal data.
+//! A notification has issue codes, order numbers and connection errors. It quotes nothing else of an
+//! order, because a chat service is no place for personal data.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use order_service::connections::connection::Destination;
 use order_service::db::Timestamp;
+use order_service::id::OrderId;
 use order_service::issues::OpenIssue;
 use order_service::issues::dead_letters::DeadLetterCode;
 use order_service::issues::health::{ConnectionId, Health, HealthState};
@@ -15,6 +17,12 @@ use serde::{Deserialize, Serialize};
 
 /// The most causes that one notification lists.
 const MAX_CAUSES: usize = 10;
+
+/// The most orders that a notification names for one cause.
+const MAX_NAMES: usize = 5;
+
+/// The most characters of an order's number, which any client can choose.
+const MAX_NAME_CHARACTERS: usize = 40;
 
 /// What a recipient knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +50,10 @@ pub struct TenantFacts {
     pub issue_count: i64,
     /// Those that are older than `delay`, newest first.
     pub issues: Vec<OpenIssue>,
+    /// The newest issues of any age. A notification lists these, so that it matches the desk.
+    pub newest: Vec<OpenIssue>,
+    /// What staff call the orders of the first of those issues.
+    pub order_numbers: HashMap<OrderId, String>,
     /// How many orders differ from the ERP.
     pub differing: i64,
     /// Whether older orders are getting their first check. Its findings are announced when it ends.
@@ -186,35 +198,81 @@ fn attention(facts: &TenantFacts) -> News {
         1 => "1 issue needs attention".to_owned(),
         count => format!("{count} issues need attention"),
     };
-    let mut causes = BTreeMap::<String, i64>::new();
-    for issue in &facts.issues {
-        let cause = match issue {
-            OpenIssue::DeadLetter(dead_letter) => match &dead_letter.unmapped {
-                Some(source) => format!("no mapping for {}", source.label()),
-                None if dead_letter.code() == DeadLetterCode::OrderNotExported => {
-                    "payment or refund waiting for its order".to_owned()
-                }
-                None => dead_letter.code().as_str().replace('_', " "),
-            },
-            OpenIssue::Stored(stored) => stored.issue.code.as_str().replace('_', " "),
-        };
-        *causes.entry(cause).or_default() += 1;
+
+    let mut by_cause = BTreeMap::<String, Vec<&OpenIssue>>::new();
+    for issue in &facts.newest {
+        by_cause.entry(cause_of(issue)).or_default().push(issue);
     }
-    let mut causes = Vec::from_iter(causes);
-    causes.sort_by_key(|(_, count)| -count);
+    let mut causes = Vec::from_iter(by_cause);
+    causes.sort_by_key(|(_, issues)| Reverse(issues.len()));
     causes.truncate(MAX_CAUSES);
-    let others = facts.issue_count - causes.iter().map(|(_, count)| count).sum::<i64>();
-    causes.extend((others > 0).then(|| ("other or more recent".to_owned(), others)));
-    let mut lines: Vec<String> = causes
-        .iter()
-        .map(|(cause, count)| format!("- {count} × {cause}"))
-        .collect();
-    lines.extend(
-        (facts.differing > 0)
-            .then(|| format!("Orders that differ from the ERP: {}.", facts.differing)),
-    );
+
+    let mut lines = Vec::new();
+    let mut unlisted = usize::try_from(facts.issue_count).unwrap_or_default();
+    for (cause, issues) in &causes {
+        lines.push(line_of_cause(cause, issues, facts));
+        unlisted = unlisted.saturating_sub(issues.len());
+    }
+    if unlisted > 0 {
+        lines.push(format!("- and {unlisted} more"));
+    }
+
+    if facts.differing > 0 {
+        let differing = facts.differing;
+        lines.push(format!("Orders that differ from the ERP: {differing}."));
+    }
+
     let text = format!("{subject}:\n{}", lines.join("\n"));
     (subject, text)
+}
+
+fn cause_of(issue: &OpenIssue) -> String {
+    match issue {
+        OpenIssue::DeadLetter(dead_letter) => match &dead_letter.unmapped {
+            Some(source) => format!("no mapping for {}", source.label()),
+            None if dead_letter.code() == DeadLetterCode::OrderNotExported => {
+                "payment or refund waiting for its order".to_owned()
+            }
+            None => dead_letter.code().as_str().replace('_', " "),
+        },
+        OpenIssue::Stored(stored) => stored.issue.code.as_str().replace('_', " "),
+    }
+}
+
+/// A line such as `- 2 × order rejected: 1043, 1042`.
+fn line_of_cause(cause: &str, issues: &[&OpenIssue], facts: &TenantFacts) -> String {
+    let count = issues.len();
+    let names = issues.iter().filter_map(|issue| name_of(issue, facts));
+    let mut names: Vec<String> = names.take(MAX_NAMES).map(in_one_line).collect();
+
+    if names.is_empty() {
+        return format!("- {count} × {cause}");
+    }
+    if names.len() < count {
+        names.push("…".to_owned());
+    }
+    format!("- {count} × {cause}: {}", names.join(", "))
+}
+
+/// The number of an issue's order, or the channel if the issue is about a whole shop.
+fn name_of<'a>(issue: &'a OpenIssue, facts: &'a TenantFacts) -> Option<&'a str> {
+    if let Some(order_id) = issue.order_id() {
+        return facts.order_numbers.get(order_id).map(String::as_str);
+    }
+    let OpenIssue::Stored(stored) = issue else {
+        return None;
+    };
+
+    // The service has not imported this order, or the issue has none.
+    let number = stored.summary.number.as_ref();
+    let name = number.or(stored.external_order_id.as_ref());
+    let name = name.unwrap_or(&stored.channel);
+    (!name.is_empty()).then_some(name.as_str())
+}
+
+fn in_one_line(name: &str) -> String {
+    let printable = name.chars().filter(|character| !character.is_control());
+    printable.take(MAX_NAME_CHARACTERS).collect()
 }
 
 #[cfg(test)]
@@ -267,6 +325,7 @@ mod tests {
                     .filter(|since| *since + 5 <= minute)
                     .map(|since| rejected(*since))
                     .collect(),
+                newest: issues.iter().map(|since| rejected(*since)).collect(),
                 ..TenantFacts::default()
             };
             let planned = plan(&known, &facts);
@@ -379,6 +438,26 @@ mod tests {
         assert_eq!(
             notified(&[difference(1), rejected(60), difference(61), difference(200)]),
             [65, 180, 205]
+        );
+    }
+
+    #[test]
+    fn a_notification_names_the_orders_even_of_issues_that_are_no_news_yet() {
+        let facts = TenantFacts {
+            issue_count: 4,
+            issues: vec![rejected(1)],
+            newest: vec![difference(9), rejected(8), rejected(1)],
+            order_numbers: HashMap::from([("ord_1".into(), "10\n42".to_owned())]),
+            ..TenantFacts::default()
+        };
+
+        let (notification, _) = plan(&Announced::default(), &facts).unwrap();
+        assert_eq!(
+            notification.paragraphs,
+            ["4 issues need attention:\n\
+              - 2 × order rejected: 1042, 1042\n\
+              - 1 × net sale differs\n\
+              - and 1 more"]
         );
     }
 

@@ -7,6 +7,7 @@ use diesel::dsl::sql;
 use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
 use diesel::sql_types::{Integer, Text};
+use model::order::Order;
 
 use crate::db::schema::orders;
 use crate::db::{Db, DbError, Unprepared};
@@ -26,6 +27,29 @@ pub fn excerpt(db: &Db) -> SqlLiteral<Text> {
              ('customerId', 'customer', 'currency', 'totals', 'externalOrderId', 'externalOrderNumber'))"
         }
     })
+}
+
+/// What staff call each of these orders: the shop's number, or else the shop's id, or else our id.
+pub fn numbers(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    ids: &[&OrderId],
+) -> Result<HashMap<OrderId, String>, DbError> {
+    let excerpt = excerpt(db);
+    let rows: Vec<(OrderId, String)> = on_db!(db, conn => Unprepared(orders::table
+        .filter(orders::tenant_id.eq(tenant_id))
+        .filter(orders::order_id.eq_any(ids))
+        .select((orders::order_id, excerpt)))
+        .load(conn))?;
+
+    let mut numbers = HashMap::new();
+    for (order_id, document) in rows {
+        let order: Order = super::read(&document)?;
+        let of_shop = order.external_order_number.or(order.external_order_id);
+        let number = of_shop.unwrap_or_else(|| order_id.to_string());
+        numbers.insert(order_id, number);
+    }
+    Ok(numbers)
 }
 
 /// The limit on the documents of one page, which the database has to parse.
