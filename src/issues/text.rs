@@ -68,15 +68,16 @@ impl Issue {
             (what_is_wrong, detail) = (first.to_owned(), rest.to_owned());
         }
 
-        let advice = self.params.advice.as_deref().unwrap_or(advice_of_code);
-        let mut parts = vec![detail, advice.to_owned()];
-
-        // The value of a declined cancellation is the ERP's reason, which decides what to do.
+        // The value of a declined cancellation is the ERP's reason, which says more than the detail.
         if self.code == IssueCode::CancelRejected
             && let Some(reason) = &self.params.value
         {
-            parts.insert(0, as_sentence(reason));
+            what_is_wrong = as_sentence(&format!("the order could not be cancelled: {reason}"));
+            detail.clear();
         }
+
+        let advice = self.params.advice.as_deref().unwrap_or(advice_of_code);
+        let mut parts = vec![detail, advice.to_owned()];
 
         if let Some(erp_reference) = &self.params.erp_reference {
             // A question has to stay next to its answers.

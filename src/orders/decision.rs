@@ -538,8 +538,7 @@ pub fn cancel_declined(ledger: &Ledger) -> Option<Issue> {
         return None;
     }
 
-    let reason = "The ERP does not cancel it, and the shop has not been told. If the rest is to \
-                  ship after all, choose Done, which gives the cancellation up.";
+    let reason = "The ERP does not cancel it.";
     Some(cancel_rejected(reason, ledger).subject(BY_OPERATOR))
 }
 
@@ -552,8 +551,7 @@ pub fn client_cancel_declined(ledger: &Ledger) -> Option<Issue> {
         return None;
     }
 
-    let reason = "The ERP does not cancel it. If the rest is to ship after all, reopen the order \
-                  in the shop.";
+    let reason = "The ERP does not cancel it.";
     Some(cancel_rejected(reason, ledger).subject(BY_CLIENT))
 }
 
@@ -563,22 +561,60 @@ fn has_refund_replaced_cancellation(ledger: &Ledger) -> bool {
     ledger.balance().is_fully_refunded() && !ledger.should_cancel_as_refunded(Decimal::ZERO)
 }
 
-/// The issue of a cancellation that came too late. Its detail is `reason`, followed by what is left
-/// to do about the goods.
+/// The issue of a cancellation that came too late. `reason` is shown until the ERP
+/// [gives its own](note_why_declined). The advice has only the steps that this order needs.
 #[must_use]
 pub fn cancel_rejected(reason: &str, ledger: &Ledger) -> Issue {
+    let mut advice = vec![steps_to_cancel(ledger)];
+
+    // The credit note of a full refund takes the whole invoice back, and nothing is left to deliver.
+    let is_refunded = ledger.balance().is_fully_refunded();
+    if !is_refunded {
+        advice.push(
+            "If the sale has an invoice, reverse only the part that no refund is going to credit.",
+        );
+    }
+
+    if ledger.state() == OrderState::CancelDeclined(CancelledBy::Operator) {
+        advice.push(
+            "The shop has not been told of the cancellation. To give it up, choose Done, which \
+             lets any open goods ship.",
+        );
+    } else if !is_refunded {
+        advice.push("If the order is to stand after all, reopen it in the shop.");
+    }
+
+    Issue::new(IssueCode::CancelRejected)
+        .detail(reason)
+        .advice(&advice.join(" "))
+}
+
+/// Where the goods of an order are whose cancellation was declined, and what that leaves to do.
+fn steps_to_cancel(ledger: &Ledger) -> &'static str {
     // Shipments and returns name lines by id, so nothing is known about a line without one.
     let customer_keeps_nothing = ledger
         .goods()
         .all(|(line, goods)| line.line_id.is_some() && goods.kept().is_zero());
-    let about_goods = if ledger.returns().is_some() && customer_keeps_nothing {
-        "The goods have come back. To cancel the order, first stop any open delivery in the ERP."
-    } else {
-        "To cancel the order, first stop the goods in the ERP, or ask the customer to return them."
-    };
+    if ledger.returns().is_some() && customer_keeps_nothing {
+        return "The goods have come back. Stop any open delivery in the ERP, and cancel the sale \
+                there.";
+    }
 
-    let reason = reason.trim_end_matches('.');
-    Issue::new(IssueCode::CancelRejected).detail(&format!("{reason}. {about_goods}"))
+    match ledger.fulfilment() {
+        Fulfilment::Shipped => {
+            "The goods have left. Ask the customer to return them. Once they are back, book the \
+             return in the ERP, and cancel the sale there."
+        }
+        Fulfilment::Partly => {
+            "A part of the goods has left. See that the rest stays in the warehouse, and ask the \
+             customer to return that part. Once it is back, book the return in the ERP, and cancel \
+             the sale there."
+        }
+        Fulfilment::Open => {
+            "No shipment has been reported so far. Stop the goods in the ERP if they are still \
+             there, and cancel the sale."
+        }
+    }
 }
 
 /// Gives the open issues about a declined cancellation the ERP's `reason`, as their value.
@@ -808,4 +844,51 @@ pub fn closed_issues(issues: &IssueList, code: IssueCode) -> impl Iterator<Item 
         .iter()
         .filter(move |(issue, state)| issue.code == code && *state == IssueState::Closed)
         .map(|(issue, _)| issue)
+}
+
+#[cfg(test)]
+mod tests {
+    use model::body::Body;
+
+    use super::*;
+
+    fn parse<T: Body>(text: &str) -> T {
+        T::parse(&model::json::parse(text.as_bytes()).unwrap()).unwrap()
+    }
+
+    /// An order of two mugs that the ERP has, and of which it has shipped so many.
+    fn with_shipped(mugs: u32) -> Ledger {
+        let order = parse(
+            r#"{"customerId":"c","currency":"EUR","totals":{"gross":"20"},"items":[
+            {"lineId":"1","sku":"MUG","qty":2,"total":"20"}]}"#,
+        );
+        let exported = LedgerEvent::State(StateEvent::Exported);
+        let ledger = Ledger::new(order).apply(&exported).unwrap();
+        if mugs == 0 {
+            return ledger;
+        }
+
+        let shipment = parse(&format!(
+            r#"{{"orderId":"o","externalShipmentId":"1","items":[{{"lineId":"1","qty":{mugs}}}]}}"#
+        ));
+        ledger.apply(&LedgerEvent::Shipped(shipment)).unwrap()
+    }
+
+    #[test]
+    fn a_declined_cancellation_begins_with_its_reason_and_says_where_the_goods_are() {
+        for (shipped, about_goods) in [
+            (0, "No shipment has been reported so far."),
+            (1, "A part of the goods has left."),
+            (2, "The goods have left."),
+        ] {
+            let issue = cancel_rejected("The ERP does not cancel it.", &with_shipped(shipped));
+            let wording = issue.value("the sale is locked").wording();
+
+            assert_eq!(
+                wording.what_is_wrong,
+                "The order could not be cancelled: the sale is locked."
+            );
+            assert!(wording.what_to_do.starts_with(about_goods), "{wording:?}");
+        }
+    }
 }
