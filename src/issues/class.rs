@@ -108,11 +108,9 @@ fn classify(code: IssueCode) -> IssueClass {
         // Reading and importing a shop's order
         C::OrderIdReused       => (Inbox, Permanent, Alert, &[StockInDoubt]),
         C::LostInShop          => (Inbox, Permanent, Alert, &[]),
-        C::OrderUnreadable     => (Inbox, Temporary, Alert, &[BlocksImport, StockInDoubt,
-                                                              QuotesError]),
+        C::OrderUnreadable     => (Inbox, Temporary, Alert, &[BlocksImport, StockInDoubt]),
         C::OrderIncomplete     => (Inbox, Temporary, Alert, &[AwaitsShop, QuotesError]),
-        C::ImportRejected      => (Inbox, Temporary, Alert, &[BlocksImport, StockInDoubt,
-                                                              QuotesError]),
+        C::ImportRejected      => (Inbox, Temporary, Alert, &[BlocksImport, StockInDoubt]),
         C::UnknownStatus       => (Inbox, Temporary, Alert, &[BlocksImport, StockInDoubt,
                                                               AllowsImport]),
         C::PurchaseDateUnknown => (Inbox, Temporary, Alert, &[BlocksImport, StockInDoubt,

@@ -231,8 +231,7 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         ),
         C::OrderUnreadable => (
             "The shop's order cannot be read.",
-            "Correct what the details name in the shop, and save the order. If you cannot, pass \
-             the details on to your administrator.",
+            "Correct that in the shop, and save the order. If you cannot, ask your administrator.",
         ),
         C::OrderIncomplete => (
             "The shop has sent the order with parts missing.",
@@ -240,8 +239,8 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         ),
         C::ImportRejected => (
             "The order could not be imported, so the ERP does not have it.",
-            "Correct what the details name in the shop, and save the order. If the details name a \
-             setting, ask your administrator to change it.",
+            "Correct that in the shop, and save the order. If the cause is a setting, ask your \
+             administrator to change it.",
         ),
         C::UnknownStatus => (
             "The order is not imported, because the service does not know its status '{value}'.",

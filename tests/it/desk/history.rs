@@ -59,6 +59,7 @@ on_either_database! {
         relay.drain(&world).await;
         let order_page = format!("/desk/orders/{order_id}");
         assert_shows(&page_at(&world, &order_page).await, &[r#"class="failed""#, "The ERP rejected the order"]);
+        assert_shows(&page_at(&world, "/desk/issues").await, &["Zuzana is blocked.</strong></p>"]);
 
         let clerk = world.caller(TENANT, "clerk", &["operations:manage"]);
         let retried = clerk.post(&format!("/v1/operations/{operation_id}/retry"), "again", &json!({})).await;

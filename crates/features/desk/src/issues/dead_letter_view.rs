@@ -149,6 +149,15 @@ impl DeadLetterView {
         }
     }
 
+    /// Whether the error is what the operator has to mend. Otherwise the error only says how an
+    /// attempt has ended, and the advice matters more.
+    pub fn leads_with_error(&self) -> bool {
+        matches!(
+            self.safety,
+            RetrySafety::Rejected | RetrySafety::Conflict | RetrySafety::Absent
+        )
+    }
+
     /// What to do, without the words of the remote system.
     pub fn advice(&self) -> String {
         if self.safety == RetrySafety::OrderFirst && !self.waits_for_order() {

@@ -86,19 +86,17 @@ impl RetrySafety {
                 "Resolve the order first. This follows by itself once the ERP has the order."
             }
             RetrySafety::Conflict => {
-                "Correct in the ERP what the details describe, or pass them on to your \
-                 administrator. Then choose Retry."
+                "Correct the cause in the ERP, or ask your administrator to. Then choose Retry."
             }
             RetrySafety::Rejected => {
-                "Correct what the details describe, or pass them on to your administrator. Then \
-                 send it again. A retry is safe."
+                "Correct the cause, or ask your administrator to. Then send it again. A retry is \
+                 safe."
             }
             RetrySafety::NeedsMapping => {
                 "A retry is safe, and will succeed once the mapping is made."
             }
             RetrySafety::Absent => {
-                "It did not arrive. Choose Retry once the cause in the details is gone. A retry is \
-                 safe."
+                "It did not arrive. Choose Retry once the cause is gone. A retry is safe."
             }
             RetrySafety::LookupFirst => {
                 "It may have arrived. Choose Retry. A retry is safe: it is looked up before it is \
