@@ -234,6 +234,12 @@ impl IssueCode {
         classify(self).owner == Owner::Inbox
     }
 
+    /// Whether the issue follows from the order's own ledger, whatever the ERP shows.
+    #[must_use]
+    pub fn is_of_ledger(self) -> bool {
+        classify(self).owner == Owner::Ledger
+    }
+
     /// Whether the comparison of ledger and sale raises and ends the issue.
     #[must_use]
     pub fn is_of_comparison(self) -> bool {

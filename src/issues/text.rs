@@ -176,9 +176,6 @@ fn hint_for_administrator(code: IssueCode) -> Option<&'static str> {
         IssueCode::UnknownStatus => {
             "To always import this status, add it to 'bought' with 'shop set --settings'"
         }
-        IssueCode::RefundReturnUnknown => {
-            "A shop that is connected without an API key raises this question for every refund"
-        }
         IssueCode::StockUnknown => "'stock preview' lists them all",
         IssueCode::PricesWaiting => "'prices preview' lists them all",
         IssueCode::PricesSkipped => "'prices preview' lists all that are skipped",

@@ -744,7 +744,15 @@ fn payment_due(issues: &IssueList, ledger: &Ledger, erp: Capabilities) -> Option
     }
 
     let issue = issue_about_amount(IssueCode::PaymentDue, unpaid - waived, ledger);
-    Some(issue.detail(where_goods_are(ledger, erp)))
+    let issue = issue.detail(where_goods_are(ledger, erp));
+
+    if ledger.fulfilment() == Fulfilment::Shipped {
+        return Some(issue.advice(
+            "Collect the rest, and record it as a further payment. If you are not going to collect \
+             it, choose Done.",
+        ));
+    }
+    Some(issue)
 }
 
 /// The issue of an order that may not ship because it is on hold or fully refunded. The other

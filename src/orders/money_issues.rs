@@ -203,6 +203,12 @@ fn payment_reversed(ledger: &Ledger, about_goods: &str) -> Option<Issue> {
         ]));
     }
 
+    let has_open_goods = ledger.state().is_active() && ledger.fulfilment() != Fulfilment::Shipped;
+    if !has_open_goods {
+        let accept_loss = ("No", "choose Done, which accepts the loss");
+        return Some(issue.choices(&[PAYS_AFTER_ALL, accept_loss]));
+    }
+
     Some(issue)
 }
 

@@ -358,6 +358,17 @@ on_both_databases! {
         assert_eq!(fixture.balance().await["owed"], "0");
     }
 
+    async fn an_order_that_has_shipped_is_not_offered_to_ship_unpaid(world: World) {
+        let fixture = Fixture::new(&world).await;
+        submit::<AmendOrder>(&world, &fixture.order_id, &mugs(5)).await;
+        let parcel = json!({"orderId": fixture.order_id, "externalShipmentId": "OUT/1"});
+        fixture.shop.post("/v1/shipments", "parcel", &parcel).await.expect(201);
+
+        let page = fixture.page().await;
+        assert_shows(&page, &["the rest is unpaid", "Reason for closing without the money"]);
+        assert!(!page.contains("ship unpaid"), "{page}");
+    }
+
     async fn a_refund_after_a_part_has_shipped_is_a_question_whose_answer_ships_the_rest(world: World) {
         let fixture = Fixture::new(&world).await;
         let items = |qty: u32| json!([{"lineId": "1", "qty": qty}]);

@@ -42,6 +42,8 @@ pub struct Entry {
     pub is_undecided: bool,
     /// Whether it is active and nothing has shipped, so that its page offers a cancellation.
     pub is_cancellable: bool,
+    /// Whether it is active, and some of its goods have yet to leave.
+    pub has_open_goods: bool,
     pub erp_reference: Option<String>,
     /// The formatted gross total, or empty if the shop sent none.
     pub total: String,
@@ -106,6 +108,7 @@ impl Row {
             status: self.status,
             is_undecided: self.status == Status::Rejected && self.given_up_at.is_none(),
             is_cancellable: is_active && self.fulfilment == Fulfilment::Open,
+            has_open_goods: is_active && self.fulfilment != Fulfilment::Shipped,
             erp_reference: self.erp_reference,
             created_at: self.created_at,
         })

@@ -13,6 +13,10 @@ use crate::links::{Links, Sites, order_path};
 use crate::queries::{self, Entry};
 
 /// One issue about an order, or about a shop as a whole.
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each decides about one button or hint"
+)]
 pub struct StoredIssueView {
     pub open: StoredIssue,
     /// The order number, or empty if there is no order.
@@ -27,6 +31,10 @@ pub struct StoredIssueView {
     pub allows_recheck: bool,
     /// Whether the order's page offers a cancellation.
     is_cancellable: bool,
+    /// Whether some of the order's goods have yet to leave.
+    has_open_goods: bool,
+    /// Whether the order is of a shop that is connected without an API key.
+    lacks_api_key: bool,
 }
 
 /// A link to the form that takes a step of an advice.
@@ -79,6 +87,12 @@ impl StoredIssueView {
         let has_shop_order = external_id.is_some() && sites.shop(&open.channel).is_some();
         let is_of_inbox = has_shop_order && open.issue.code.is_of_inbox();
         let is_of_connection = open.issue.code == IssueCode::SettingMissing;
+
+        // Neither the shop nor the ERP knows the answer to a question of the ledger.
+        let needs_answer = open.issue.code.is_question() && open.issue.code.is_of_ledger();
+        let is_compared = is_checked && order.is_some() && !needs_answer;
+
+        let shop = sites.shop(&open.channel);
         let number = summary.number.or(order.map(|order| order.number.clone()));
         StoredIssueView {
             number: number
@@ -93,8 +107,10 @@ impl StoredIssueView {
                 .or(order.map(|order| order.total.clone()))
                 .unwrap_or_default(),
             links,
-            allows_recheck: is_of_inbox || is_of_connection || (is_checked && order.is_some()),
+            allows_recheck: is_of_inbox || is_of_connection || is_compared,
             is_cancellable: order.is_some_and(|order| order.is_cancellable),
+            has_open_goods: order.is_some_and(|order| order.has_open_goods),
+            lacks_api_key: shop.is_some_and(|shop| shop.url.is_none()),
             open,
         }
     }
@@ -129,10 +145,26 @@ impl StoredIssueView {
         !self.is_difference() && self.open.objection_to(IssueResolution::Close).is_none()
     }
 
-    /// Whether closing it would let an underpaid order ship.
+    /// Whether closing it accepts that the customer has paid too little.
     pub fn is_unpaid(&self) -> bool {
         let code = self.open.issue.code;
         matches!(code, IssueCode::PaymentDue | IssueCode::PaymentReversed)
+    }
+
+    /// Whether closing it would let an underpaid order ship.
+    pub fn ships_unpaid(&self) -> bool {
+        self.is_unpaid() && self.has_open_goods
+    }
+
+    /// What helps an administrator with it.
+    pub fn technical_text(&self) -> Option<String> {
+        const ADD_KEY: &str =
+            "The shop is connected without an API key, so every refund raises this question.";
+
+        if self.open.issue.code == IssueCode::RefundReturnUnknown && self.lacks_api_key {
+            return Some(ADD_KEY.to_owned());
+        }
+        self.open.issue.technical_text()
     }
 
     /// Whether its details are options of a connection, which mean nothing to a clerk.
