@@ -208,12 +208,12 @@ fn classify(code: IssueCode) -> IssueClass {
         C::CheckoutFieldUnread => (Checkout, Permanent, Alert, &[QuotesError]),
 
         // Stock
-        C::StockUnknown  => (StockSync, Temporary, Alert, &[]),
+        C::StockUnknown  => (StockSync, Permanent, Alert, &[]),
         C::StockRejected => (StockSync, Temporary, Alert, &[]),
 
         // Prices
         C::PricesWaiting => (StockSync, Temporary, Alert, &[]),
-        C::PricesSkipped => (StockSync, Temporary, Alert, &[]),
+        C::PricesSkipped => (StockSync, Permanent, Alert, &[]),
     };
 
     IssueClass { owner, closing, urgency, flags }

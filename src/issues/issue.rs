@@ -16,6 +16,27 @@ const MAX_CHARACTERS: usize = 1_000;
 /// The most changed values that one issue stores.
 const MAX_CHANGES: usize = 50;
 
+/// The most products that one issue stores.
+const MAX_PRODUCTS: usize = 200;
+
+/// A product in an issue about stock or prices.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ListedProduct {
+    /// Its SKU, or else its id in the shop, as in `#12`.
+    pub sku: String,
+    /// Its name in the shop. Empty if the shop has given none.
+    pub name: String,
+    /// Why the issue lists it.
+    pub reason: String,
+    /// Its price in the shop, if it has one and a change waits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub old_price: Option<String>,
+    /// The price that waits for approval.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub new_price: Option<String>,
+}
+
 /// The values that an issue's text is rendered from.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -53,6 +74,9 @@ pub struct Params {
     /// The old and new values of a changed order.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<OrderChange>,
+    /// The first products of an issue about stock or prices. `value` says how many it has in all.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub products: Vec<ListedProduct>,
     /// The ERP's number of the order.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub erp_reference: Option<String>,
@@ -145,6 +169,22 @@ impl Issue {
         self.value(&diff::describe(changes))
     }
 
+    /// Sets [`Params::products`] to the first 200 products, and [`Params::value`] to the number of
+    /// all.
+    #[must_use]
+    pub fn products(mut self, products: &[ListedProduct]) -> Issue {
+        let first = products.iter().take(MAX_PRODUCTS);
+        self.params.products = first.map(with_truncated_texts).collect();
+
+        self.value(&products.len().to_string())
+    }
+
+    /// Whether [`Params::products`] has every product that the issue is about.
+    #[must_use]
+    pub fn lists_all_products(&self) -> bool {
+        self.params.value == Some(self.params.products.len().to_string())
+    }
+
     /// Sets [`Params::paid_at`].
     #[must_use]
     pub fn paid_at(mut self, paid_at: Timestamp) -> Issue {
@@ -189,6 +229,15 @@ fn with_truncated_values(change: &OrderChange) -> OrderChange {
         old: truncated(&change.old),
         new: truncated(&change.new),
         ..change.clone()
+    }
+}
+
+fn with_truncated_texts(product: &ListedProduct) -> ListedProduct {
+    ListedProduct {
+        sku: truncated(&product.sku),
+        name: truncated(&product.name),
+        reason: truncated(&product.reason),
+        ..product.clone()
     }
 }
 

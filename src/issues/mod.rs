@@ -34,7 +34,7 @@ pub(crate) use choice::{PAYS_AFTER_ALL, TAKEN_BACK};
 pub use code::IssueCode;
 use dead_letters::{DeadLetter, DeadLetterCursor};
 pub use entries::{StoredIssue, find_open, open_of_order};
-pub use issue::{Issue, Params, refund_subject};
+pub use issue::{Issue, ListedProduct, Params, refund_subject};
 pub use list::IssueList;
 pub use of_inbox::{on_cancel_rejected, raise, raise_once_per_shop, replace};
 pub use order_form::OrderForm;

@@ -525,7 +525,8 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         ),
         C::StockUnknown => (
             "The stock of some products is not synced ({value} in all).",
-            "Correct their SKUs, or switch off their stock management in the shop.",
+            "Correct their SKUs, or switch off their stock management in the shop. If they are to \
+             stay as they are, choose Done, and only other products bring this issue back.",
         ),
         C::StockRejected => (
             "The shop does not show the new stock of some products ({value} in all).",
@@ -541,7 +542,8 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "Some products do not get their price from the ERP, and keep the one in the shop \
              ({value} in all).",
             "Correct what the list names, in the ERP or in the shop. The prices then follow by \
-             themselves.",
+             themselves. If these products are to keep the shop's price, choose Done, and only \
+             other products bring this issue back.",
         ),
     }
 }

@@ -48,6 +48,8 @@ pub struct Product {
     pub id: ProductId,
     /// The SKU that its order lines get, after the shop's mapping.
     pub sku: Option<String>,
+    /// What the shop calls it, such as `Shirt (S, red)`.
+    pub title: Option<String>,
     /// How the shop counts it.
     pub stock: ShopStock,
     /// What it costs in the shop.

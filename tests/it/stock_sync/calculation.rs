@@ -11,6 +11,7 @@ fn product(id: i64, sku: &str, stock: ShopStock) -> Product {
         sku: (!sku.is_empty()).then(|| sku.to_owned()),
         stock,
         price: ShopPrice::Derived,
+        title: None,
         language: None,
         has_variations: false,
         has_open_choice: false,

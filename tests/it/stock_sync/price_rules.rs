@@ -20,6 +20,7 @@ fn product(id: i64, sku: &str, regular: &str, sale: &str) -> Product {
             regular: regular.parse().ok(),
             sale: sale.parse().ok(),
         },
+        title: None,
         language: None,
         has_variations: false,
         has_open_choice: false,

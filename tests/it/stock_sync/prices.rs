@@ -28,13 +28,16 @@ on_both_databases! {
         let fixture = Fixture::new(&world, 5, 5);
         let operator = Operator::new(&world).await;
         fixture.store.with(|store| store.add_with(2, "TEA", &json!({"manage_stock": false})));
+        fixture.store.with(|store| store.products.get_mut(&1).expect("it exists")["name"] = json!("Teapot"));
         fixture.set_erp_price("ABC", "100");
         fixture.set_erp_price("TEA", "11");
         fixture.prices_cli(&["enable"]);
         assert_eq!((fixture.round().await, fixture.price(1), fixture.price(2)), (None, json!("10"), json!("11.00")));
 
         let page = operator.page("/desk/issues").await;
-        assert!(page.contains("100.00 (a large change)"), "{page}");
+        for text in [r#"Teapot <span class="quiet">ABC"#, r#">10.00</td><td class="number">100.00<"#, "a large change"] {
+            assert!(page.contains(text), "{text}: {page}");
+        }
         assert_eq!([values(&page, "outcome"), values(&page, "answer")], [["answer"], ["approve"]]);
         let approve = [("outcome", "answer"), ("answer", "approve")];
         let path = format!("/desk/issues/{}/resolve", values(&page, "issue")[0]);
@@ -100,6 +103,16 @@ on_either_database! {
 
         fixture.prices_cli(&["disable"]);
         assert_eq!(world.count("issues"), 0);
+    }
+
+    async fn a_product_that_the_erp_lacks_is_listed_once(world: World) {
+        let fixture = Fixture::new(&world, 5, 5);
+        fixture.store.with(|store| store.add(2, "VOUCHER", 1));
+        fixture.set_erp_price("ABC", "10");
+        fixture.prices_cli(&["enable"]);
+
+        assert_eq!(fixture.round().await, None);
+        assert_eq!(fixture.issues(), ["stock_unknown"]);
     }
 
     async fn trouble_with_one_price_or_with_the_stock_holds_up_no_other_price(world: World) {

@@ -34,7 +34,7 @@ pub(super) fn collection(parent: Option<i64>) -> String {
 /// Translation plugins add the field `lang`.
 pub(super) fn listing(collection: &str, selection: &str, size: usize) -> String {
     let fields = "id,parent_id,type,sku,manage_stock,stock_quantity,regular_price,sale_price,\
-                  attributes,lang";
+                  attributes,lang,name";
     let nonce = api::nonce();
     format!(
         "{collection}?{selection}&per_page={size}&orderby=id&order=asc&_fields={fields}&_={nonce}"
@@ -108,6 +108,7 @@ fn listed(entry: &Json, settings: &Settings) -> Option<Listed> {
         product: Product {
             id: ProductId { parent, id },
             sku,
+            title: text(entry, "name").map(String::from),
             stock,
             price: price::of_product(entry),
             language: text(entry, "lang").map(String::from),
@@ -159,6 +160,7 @@ pub(super) fn products(mut catalogue: BTreeMap<i64, Listed>) -> Vec<Product> {
             .is_some_and(|entry| !entry.is_for_all_variants)
             && (product.has_variations || has_open_choice || shares_entry);
         Product {
+            title: whole_title(product, parent),
             language: product
                 .language
                 .clone()
@@ -173,6 +175,18 @@ pub(super) fn products(mut catalogue: BTreeMap<i64, Listed>) -> Vec<Product> {
         .filter(|listed| !is_container(listed))
         .map(with_parent)
         .collect()
+}
+
+/// The shop names a variation only by its attributes, such as `S, red`, or not at all.
+fn whole_title(product: &Product, parent: Option<&Listed>) -> Option<String> {
+    let of_parent = parent.and_then(|parent| parent.product.title.as_deref());
+
+    match (of_parent, product.title.as_deref()) {
+        (Some(of_parent), Some(own)) if !own.starts_with(of_parent) => {
+            Some(format!("{of_parent} ({own})"))
+        }
+        (of_parent, own) => own.or(of_parent).map(str::to_owned),
+    }
 }
 
 /// The body of a batch. The shop adds each delta to the quantity that it has at that moment, so a

@@ -28,16 +28,16 @@ use order_service::connections::shop::stock_syncs::StockSync;
 use order_service::connections::shop::{self, Shop};
 use order_service::db::{Db, DbError, Pools};
 use order_service::id::TenantId;
-use order_service::issues::{Issue, IssueCode, of_shop};
+use order_service::issues::{IssueCode, ListedProduct, of_shop};
 use order_service::stock::figures;
 use rust_decimal::Decimal;
-use sha2::{Digest, Sha256};
 
 use crate::syncs::{Ending, Lease};
 
 mod codes;
 pub mod plan;
 pub mod prices;
+mod report;
 pub mod syncs;
 mod unexported;
 mod unimported;
@@ -45,6 +45,7 @@ mod unverified;
 mod write;
 
 use plan::{StockFacts, StockPlan};
+use report::Titles;
 use unimported::Fetched;
 
 /// How often to check for rounds that are due.
@@ -318,10 +319,11 @@ impl StockSyncer {
             .unverified
             .count_round(&facts.products, &written.rejected, &plan.changes);
 
+        let titles = Titles::of(&facts.products);
         let unknown = plan
             .unknown
             .iter()
-            .map(|(sku, reason)| (sku.clone(), reason.text().to_owned()))
+            .map(|(sku, reason)| titles.listed(sku, reason.text()))
             .collect();
         self.report(shop, IssueCode::StockUnknown, unknown).await?;
         let result = Box::pin(self.write(lease, api, plan.changes, written)).await;
@@ -332,9 +334,7 @@ impl StockSyncer {
                 .get(&product.id)
                 .map(String::as_str)
                 .or(written.unverified.why_not_converging(product));
-            errors.extend(
-                reason.map(|reason| (product.sku.clone().unwrap_or_default(), reason.to_owned())),
-            );
+            errors.extend(reason.map(|reason| titles.listed(&product.name(), reason)));
         }
         let diverging = errors.len() - written.rejected.len();
         // After a failed request, it is not known whether the earlier rejections have ended.
@@ -435,31 +435,17 @@ impl StockSyncer {
         Ok(available)
     }
 
-    /// Raises one issue for all these products, each with its reason, or ends it if there is none.
+    /// Lists these products in an issue with this code, or ends that issue if there are none.
     async fn report(
         &self,
         shop: &Shop,
         code: IssueCode,
-        mut products: Vec<(String, String)>,
+        products: Vec<ListedProduct>,
     ) -> Result<(), DbError> {
-        products.sort();
-        let list = products
-            .iter()
-            .map(|(sku, reason)| format!("{sku} ({reason})"))
-            .collect::<Vec<_>>()
-            .join(", ");
-        // An operator who has closed the issue gets a new one when the list changes. The reasons
-        // are therefore frozen: a reworded one would raise every closed issue again.
-        let subject = hex::encode(&Sha256::digest(&list)[..16]);
-        let issue = Issue::new(code)
-            .subject(&subject)
-            .value(&products.len().to_string())
-            .detail(&format!("SKUs: {list}"));
         let shop = shop.clone();
-        let issue = (!products.is_empty()).then_some(issue);
         self.pools
             .writes
-            .run(move |db| of_shop::set(db, &shop, code, issue.as_ref()))
+            .run(move |db| report::store(db, &shop, code, products))
             .await
     }
 }

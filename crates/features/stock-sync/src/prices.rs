@@ -5,24 +5,27 @@
 //! stores nothing about prices: the changes that wait are an issue, and the operator's answer to
 //! that issue is their approval.
 
+use std::collections::HashSet;
+
 use connector::Failure;
 use connector::price_sync::{Repriced, ShopPrice};
 use connector::shop::ShopApi;
-use connector::stock::{Catalogue, Progress};
+use connector::stock::{Catalogue, Product, Progress, ShopStock};
 use order_service::connections::connection::{self, Destination};
 use order_service::connections::shop::Shop;
 use order_service::db::{Db, DbError};
-use order_service::issues::{Issue, IssueCode, of_shop};
+use order_service::issues::{Issue, IssueCode, ListedProduct, of_shop};
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
+use super::report::Titles;
 use super::syncs::Lease;
 use super::write::{BATCH, MAX_FAILURES, Written, may_have_run, shuffle_by_parent};
 use super::{StockSyncer, SyncError, codes, read_mappings};
 
 pub mod plan;
 
-use plan::{Doubt, PriceChange, PriceFacts, PricePlan};
+use plan::{Doubt, PriceChange, PriceFacts, PricePlan, Skipped};
 
 /// Products that have not got the ERP's price, each by its SKU with the reason.
 type Rejections = Vec<(String, String)>;
@@ -38,8 +41,10 @@ impl StockSyncer {
     ) -> Result<PricePlan, SyncError> {
         let api = self.apis.open(shop)?;
         let catalogue = api.products(shop_progress).await?;
-        self.plan_prices(shop, &*api, catalogue, limit, erp_progress)
-            .await
+        let facts = self
+            .read_prices(shop, &*api, catalogue, limit, erp_progress)
+            .await?;
+        Ok(plan::plan(&facts))
     }
 
     /// Writes the prices that differ, and reports those that wait or are skipped.
@@ -52,42 +57,54 @@ impl StockSyncer {
         written: &mut Written,
     ) -> Result<(), SyncError> {
         let limit = lease.sync.price_limit;
-        let plan = self
-            .plan_prices(shop, api, catalogue, limit, &|_| ())
+        let facts = self
+            .read_prices(shop, api, catalogue, limit, &|_| ())
             .await?;
+        let plan = plan::plan(&facts);
+        let titles = Titles::of(&facts.catalogue.products);
 
         // An operator who has disabled the sync meanwhile has also ended its issues.
         self.renew(lease).await?.ok_or(SyncError::LeaseLost)?;
 
         let mut changes = plan.changes;
-        if self.ask_for_approval(shop, &plan.waiting).await? {
+        if self.ask_for_approval(shop, &plan.waiting, &titles).await? {
             changes.extend(plan.waiting.into_iter().map(|(change, _)| change));
         }
 
-        let mut not_synced: Rejections = plan
-            .skipped
-            .into_iter()
-            .map(|(sku, reason)| (sku, reason.text().to_owned()))
-            .collect();
+        let mut rejections = Rejections::new();
         let result = self
-            .write_prices(lease, api, changes, written, &mut not_synced)
+            .write_prices(lease, api, changes, written, &mut rejections)
             .await;
-
-        if !matches!(result, Err(SyncError::LeaseLost)) {
-            self.report(shop, IssueCode::PricesSkipped, not_synced)
-                .await?;
+        if matches!(result, Err(SyncError::LeaseLost)) {
+            return result;
         }
+
+        let mut skipped = plan.skipped;
+        if lease.sync.stock_enabled {
+            leave_to_stock_issue(&mut skipped, &facts.catalogue.products);
+        }
+
+        let mut not_synced = Vec::new();
+        for (sku, reason) in &skipped {
+            not_synced.push(titles.listed(sku, reason.text()));
+        }
+        for (sku, reason) in &rejections {
+            not_synced.push(titles.listed(sku, reason));
+        }
+        self.report(shop, IssueCode::PricesSkipped, not_synced)
+            .await?;
+
         result
     }
 
-    async fn plan_prices(
+    async fn read_prices(
         &self,
         shop: &Shop,
         api: &dyn ShopApi,
         mut catalogue: Catalogue,
         limit: i32,
         progress: Progress<'_>,
-    ) -> Result<PricePlan, SyncError> {
+    ) -> Result<PriceFacts, SyncError> {
         let tenant_id = shop.tenant_id.clone();
         let read = move |db: &mut Db| {
             let erp = connection::find(db, &tenant_id, Destination::Erp)?;
@@ -110,12 +127,12 @@ impl StockSyncer {
         let settings = settings.map_err(SyncError::PriceSettings)?;
 
         codes::assign(&mut catalogue.products, &shop.channel, &mappings);
-        Ok(plan::plan(&PriceFacts {
+        Ok(PriceFacts {
             catalogue,
             settings,
             prices,
             limit,
-        }))
+        })
     }
 
     /// Makes these changes the shop's one question about prices, or ends that question if there are
@@ -124,8 +141,9 @@ impl StockSyncer {
         &self,
         shop: &Shop,
         waiting: &[(PriceChange, Doubt)],
+        titles: &Titles<'_>,
     ) -> Result<bool, DbError> {
-        let question = (!waiting.is_empty()).then(|| question_about(waiting));
+        let question = (!waiting.is_empty()).then(|| question_about(waiting, titles));
         let shop = shop.clone();
 
         let ask = move |db: &mut Db| {
@@ -224,20 +242,50 @@ impl StockSyncer {
     }
 }
 
+/// Removes the products that the issue about stock lists for the same cause. A product that the ERP
+/// cannot identify gets neither stock nor price, and one repair brings both.
+fn leave_to_stock_issue(skipped: &mut Vec<(String, Skipped)>, products: &[Product]) {
+    let with_stock: HashSet<String> = products
+        .iter()
+        .filter(|product| product.stock != ShopStock::Unmanaged)
+        .map(Product::name)
+        .collect();
+
+    skipped.retain(|(sku, reason)| {
+        let is_unidentified = matches!(
+            reason,
+            Skipped::NoSku | Skipped::Unmapped | Skipped::OnlyInShop | Skipped::AmbiguousInErp
+        );
+        !(is_unidentified && with_stock.contains(sku))
+    });
+}
+
 /// The issue that asks for the approval of these changes. Its subject is their digest, so an
 /// approval holds for no other list.
-fn question_about(waiting: &[(PriceChange, Doubt)]) -> Issue {
+fn question_about(waiting: &[(PriceChange, Doubt)], titles: &Titles<'_>) -> Issue {
     let mut digest = Sha256::new();
     let mut list = Vec::new();
+    let mut products = Vec::new();
     for (change, doubt) in waiting {
         digest.update(format!("{} {change}\n", change.id.id));
         list.push(format!("{} {change} ({})", change.sku, doubt.text()));
+        products.push(ListedProduct {
+            old_price: change.from.map(|price| written_like(price, change.to)),
+            new_price: Some(change.to.to_string()),
+            ..titles.listed(&change.sku, doubt.text())
+        });
     }
 
     Issue::new(IssueCode::PricesWaiting)
         .subject(&hex::encode(&digest.finalize()[..16]))
-        .value(&waiting.len().to_string())
+        .products(&products)
         .detail(&format!("SKUs: {}", list.join(", ")))
+}
+
+/// A price with at least as many decimals as another one: `10.00` beside `12.50`.
+fn written_like(mut price: Decimal, other: Decimal) -> String {
+    price.rescale(price.scale().max(other.scale()));
+    price.to_string()
 }
 
 /// Checks the shop's response to a write. The error tells an operator what the shop has done.

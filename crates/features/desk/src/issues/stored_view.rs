@@ -4,7 +4,9 @@
 use model::order::diff::{ChangedField, OrderChange};
 use order_service::db::{Db, DbError};
 use order_service::id::{OrderId, TenantId};
-use order_service::issues::{IssueCode, IssueResolution, OrderForm, StoredIssue, Wording};
+use order_service::issues::{
+    IssueCode, IssueResolution, ListedProduct, OrderForm, StoredIssue, Wording,
+};
 use order_service::orders::verdicts::{self, Checking};
 
 use crate::display::DisplayTime;
@@ -164,6 +166,11 @@ impl StoredIssueView {
         if self.open.issue.code == IssueCode::RefundReturnUnknown && self.lacks_api_key {
             return Some(ADD_KEY.to_owned());
         }
+
+        // The hint of an issue about products names the command that lists them all.
+        if !self.products().is_empty() && self.open.issue.lists_all_products() {
+            return None;
+        }
         self.open.issue.technical_text()
     }
 
@@ -172,14 +179,27 @@ impl StoredIssueView {
         self.open.issue.code == IssueCode::SettingMissing
     }
 
-    /// What is wrong, and what to do. Changed values are left to [`StoredIssueView::changes`].
+    /// What is wrong, and what to do. Changed values and products are left to their tables.
     pub fn wording(&self) -> Wording {
-        let issue = &self.open.issue;
-        if issue.params.changes.is_empty() {
-            return issue.wording();
+        let mut issue = self.open.issue.clone();
+        if !issue.params.changes.is_empty() {
+            issue = issue.value("see the table");
+        }
+        if !issue.params.products.is_empty() {
+            issue.params.detail = None;
         }
 
-        issue.clone().value("see the table").wording()
+        issue.wording()
+    }
+
+    /// The products of an issue about stock or prices.
+    pub fn products(&self) -> &[ListedProduct] {
+        &self.open.issue.params.products
+    }
+
+    /// Whether each of its products has an old and a new price.
+    pub fn has_prices(&self) -> bool {
+        self.open.issue.code == IssueCode::PricesWaiting
     }
 
     /// A button for each form that the issue's advice names, and that the order's page has.
