@@ -341,6 +341,18 @@ on_both_databases! {
         }
     }
 
+    async fn the_history_says_what_an_edit_has_changed_and_tells_a_hold_from_its_end(world: World) {
+        let fixture = Fixture::new(&world).await;
+        let hold = format!("/v1/orders/{}/hold", fixture.order_id);
+        fixture.shop.post(&hold, "web:1:hold-2:1", &json!({"onHold": true})).await.expect(200);
+        assert!(!fixture.page().await.contains("Resumed"));
+
+        fixture.shop.post(&hold, "web:1:release-3:1", &json!({"onHold": false})).await.expect(200);
+        submit::<AmendOrder>(&world, &fixture.order_id, &mugs(5)).await;
+        let entries = ["<strong>Put on hold in the shop", "<strong>Resumed in the shop", "5 of &#39;MUG&#39; instead of 3"];
+        assert_shows(&fixture.page().await, &entries);
+    }
+
     async fn shipping_unpaid_is_a_decision_of_its_own(world: World) {
         let fixture = Fixture::new(&world).await;
         submit::<AmendOrder>(&world, &fixture.order_id, &mugs(5)).await;

@@ -143,13 +143,12 @@ pub fn receiver(kind: Kind) -> &'static str {
 pub fn command(name: &str) -> &str {
     match name {
         "orders.create" => "Order received",
-        "orders.put" => "Order received or corrected",
         "orders.cancel" | "cancellations.create" => "Cancellation requested",
         "orders.cancelled" => "Cancelled in the ERP",
         "orders.reopen" => "Reopened",
-        "orders.amend" => "Order changed",
+        "orders.put" | "orders.amend" => "Order changed",
         "orders.correct_address" => "Address corrected",
-        "orders.hold" => "Put on hold or resumed in the shop",
+        "orders.hold" => "Put on hold in the shop",
         "orders.release" => "Resumed in the shop",
         "orders.repeat" => "Queued for the ERP again",
         "orders.record_money" => "Payment or refund entered at the desk",

@@ -215,6 +215,7 @@ fn read(
     operation_ids.sort_unstable();
     operation_ids.dedup();
     let messages = queries::messages(db, tenant_id, &operation_ids)?;
+    let effects = timeline::effects::read(db, tenant_id, &events, &messages)?;
 
     Ok(Some(Page {
         links: Sites::read(db, tenant_id)?.links(&entry, may_be_in_erp),
@@ -252,7 +253,7 @@ fn read(
         } else {
             Vec::new()
         },
-        lines: timeline::lines(&events, &messages),
+        lines: timeline::lines(&events, &messages, &effects),
         layout,
         entry,
         dead_letters,

@@ -5,6 +5,7 @@
 
 use connector::erp::MessageType;
 use model::money::Currency;
+use model::order::diff;
 use order_service::connections::connection::outcome::Outcome;
 use order_service::db;
 use order_service::orders::history::{EventData, HistoryEvent};
@@ -13,6 +14,10 @@ use order_service::problem::Code;
 
 use super::display::{DisplayTime, capitalized, command, decision, receiver, sentence, subject};
 use super::queries::MessageSummary;
+
+pub mod effects;
+
+use effects::{Effect, Effects};
 
 /// An entry of the timeline.
 pub struct Line {
@@ -83,14 +88,14 @@ pub fn arrival(events: &[HistoryEvent]) -> Option<db::Timestamp> {
 }
 
 /// Formats the events, oldest first. `messages` are those of the events' operations.
-pub fn lines(events: &[HistoryEvent], messages: &[MessageSummary]) -> Vec<Line> {
+pub fn lines(events: &[HistoryEvent], messages: &[MessageSummary], effects: &Effects) -> Vec<Line> {
     let mut lines = Vec::new();
 
     for (index, event) in events.iter().enumerate() {
         if matches!(event.data, EventData::Attempt { .. }) {
             lines.extend(line_of_message(event, &events[index + 1..], messages));
         } else {
-            lines.extend(line(event.clone()));
+            lines.extend(line(event.clone(), effects.get(&event.operation_id)));
         }
     }
 
@@ -227,8 +232,18 @@ fn title_of_message(kind: Kind, state: State, last_outcome: Option<Outcome>) -> 
     capitalized(&title)
 }
 
+/// The title and the detail of a command's entry.
+fn describe_command<'a>(name: &'a str, effect: Option<&Effect>) -> (&'a str, String) {
+    match effect {
+        Some(Effect::Created) => (command("orders.create"), String::new()),
+        Some(Effect::Resumed) => (command("orders.release"), String::new()),
+        Some(Effect::Changed(changes)) => (command(name), sentence(&diff::describe(changes))),
+        None => (command(name), String::new()),
+    }
+}
+
 /// The entry of any event but an attempt. `None` if the event is no part of the story.
-fn line(event: HistoryEvent) -> Option<Line> {
+fn line(event: HistoryEvent, effect: Option<&Effect>) -> Option<Line> {
     let plain = Line {
         at: DisplayTime(event.at),
         title: String::new(),
@@ -252,18 +267,17 @@ fn line(event: HistoryEvent) -> Option<Line> {
                 .as_deref()
                 .and_then(Code::named)
                 .filter(|code| !LATER.contains(code));
-            let detail = rejection
-                .map(|code| code.entry().title.to_owned())
-                .unwrap_or_default();
+            let (title, detail) = describe_command(&name, effect);
+
             Line {
-                title: command(&name).to_owned(),
+                title: title.to_owned(),
                 by: client_id,
                 mark: if rejection.is_some() {
                     Mark::Failed
                 } else {
                     Mark::Plain
                 },
-                detail,
+                detail: rejection.map_or(detail, |code| code.entry().title.to_owned()),
                 ..plain
             }
         }

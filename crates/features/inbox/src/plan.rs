@@ -285,6 +285,13 @@ impl fmt::Display for InboxCommand {
     }
 }
 
+/// Whether this is the idempotency key of an [`InboxCommand::Release`]: `shop:17:release-3:1`.
+#[must_use]
+pub fn is_key_of_release(key: &str) -> bool {
+    let command = key.rsplit(':').nth(1);
+    command.is_some_and(|command| command.starts_with("release-"))
+}
+
 /// Something to do about an order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(
