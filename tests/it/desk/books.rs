@@ -60,6 +60,7 @@ on_both_databases! {
         assert!(list.contains("Ada") && !list.contains("Bob"), "{list}");
         let page = operator.page(&format!("/desk/orders/{old}")).await;
         assert_shows(&page, &["Invoice INV/1 issued: 27.00 EUR", r#"30.00 EUR</td><td class="number">27.00 EUR"#, "3 to ship", "checked <time"]);
+        assert_shows(&page, &[r#"Order total</th><td class="number">30.00 EUR</td><td class="number">–<"#]);
         let path = format!("/v1/orders/{old}/check");
         let body = world.shop().get(&path).await.expect(200).json();
         assert_eq!(body["comparison"]["differences"], json!([{"kind": "net_sale", "shop": "30", "erp": "27"}]));

@@ -134,11 +134,10 @@ impl CheckView {
 
     fn amounts(&self, comparison: &Comparison) -> Vec<Row> {
         let books = comparison.books.as_ref();
-        let mut rows = vec![self.row(
-            "Order total",
-            self.balance.total,
-            books.map(|books| books.total),
-        )];
+
+        // Each side adds up to its net sale. The total of the ERP's sale is no part of that sum:
+        // the ERP takes refunded goods off the sale, and the shop does not.
+        let mut rows = vec![self.row("Order total", self.balance.total, None)];
         if !self.balance.credited().is_zero() {
             rows.push(self.row("Credited by refunds", Some(-self.balance.credited()), None));
         }
@@ -185,6 +184,20 @@ impl CheckView {
             ..self.row("Net sale", self.balance.net_sale(), comparison.erp_net_sale)
         });
         rows
+    }
+
+    /// By how much the net sales differ, if only rounding is the cause.
+    fn rounding(&self, comparison: &Comparison) -> Option<String> {
+        let currency = self.currency?;
+        let gap = (comparison.erp_net_sale? - self.balance.net_sale()?).abs();
+        let tolerance = comparison
+            .books
+            .as_ref()?
+            .tolerance(currency.minor_digits());
+
+        let is_rounding = !gap.is_zero() && gap <= tolerance;
+        let agrees = self.check.verdict == Verdict::Agrees;
+        (is_rounding && agrees).then(|| currency.format_amount(gap))
     }
 
     /// The tax of each rate on both sides, and its sum.
