@@ -359,6 +359,21 @@ impl Page {
             .any(|line| line.unit_price.is_some())
     }
 
+    /// Whether the lines are stated without their tax, as WooCommerce states them even if its
+    /// customers see gross prices.
+    fn has_net_lines(&self) -> bool {
+        let order = self.ledger.order();
+        !order.prices_include_tax && order.items.iter().any(|line| !line.taxes.is_empty())
+    }
+
+    /// What the customer pays for a line, including tax.
+    fn gross_total(&self, line: &OrderLine) -> String {
+        match self.ledger.order().price_of(line, line.qty) {
+            Some(total) => self.money(&total),
+            None => "–".to_owned(),
+        }
+    }
+
     /// What has become of a product line, such as `2 shipped` and `1 open`. Empty if nothing has.
     fn quantities(&self, line: &OrderLine) -> Vec<String> {
         let goods = self.ledger.goods_of(line);

@@ -47,8 +47,14 @@ pub fn of(order: &Order) -> Vec<Row> {
         .zip(subtotal)
         .map(|(total, subtotal)| total - subtotal - tax_on_top.unwrap_or_default());
 
+    let subtotal_label = if tax_on_top.is_some() {
+        "Net"
+    } else {
+        "Subtotal"
+    };
+
     known([
-        ("Subtotal", subtotal, false),
+        (subtotal_label, subtotal, false),
         ("Tax", tax_on_top, false),
         (
             if is_rounding(order, rest.unwrap_or_default()) {
@@ -170,7 +176,7 @@ mod tests {
                 &json!({"net": "100", "tax": "19", "gross": "119"}),
                 50
             ),
-            "Subtotal 100, Tax 19, Total 119, Paid 50, Outstanding 69"
+            "Net 100, Tax 19, Total 119, Paid 50, Outstanding 69"
         );
         assert_eq!(
             rows(
