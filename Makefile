@@ -5,6 +5,9 @@
 CARGO ?= cargo
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 
+# Debian installs nginx and PgBouncer there, and leaves that directory out of an ordinary user's PATH.
+export PATH := $(PATH):/usr/sbin
+
 .DEFAULT_GOAL := help
 .PHONY: help run example demo build docs test test-erp test-odoo test-odoo-short test-shop test-server package test-breaks test-clients test-desk simulate simulate-api bench bench-growth bench-stock bench-idle bench-odoo dist chaos lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
 

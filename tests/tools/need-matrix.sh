@@ -32,7 +32,7 @@ fi
 
 if ! found; then
     cat >&2 <<'ADVICE'
-The full run needs pgbouncer, pgloader, sqlite3, psql, curl, openssl and ps in PATH. Debian has pgbouncer in /usr/sbin.
+The full run needs pgbouncer, pgloader, sqlite3, psql, curl, openssl and ps in PATH.
   Debian, Ubuntu:  sudo apt-get install pgbouncer pgloader sqlite3 postgresql-client curl openssl procps
   Fedora:          sudo dnf install pgbouncer pgloader sqlite postgresql curl openssl procps-ng
   macOS:           brew install pgbouncer pgloader libpq

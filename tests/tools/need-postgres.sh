@@ -42,7 +42,7 @@ if command -v apt-get >/dev/null 2>&1 && as_root true 2>/dev/null; then
 fi
 
 cat >&2 <<'ADVICE'
-The tests need PostgreSQL 13 or newer (its server programs initdb, pg_ctl and postgres). No running server is needed.
+PostgreSQL 13 or newer was not found (its server programs initdb, pg_ctl and postgres). No running server is needed.
   Debian, Ubuntu:  sudo apt-get install postgresql
   Fedora:          sudo dnf install postgresql-server
   macOS:           brew install postgresql@17
