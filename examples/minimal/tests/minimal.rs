@@ -36,6 +36,7 @@ fn swagger_ui_shows_a_spec_with_the_ttl_and_the_conflicts() {
         "/v1/operations/{id}",
         "TTL of 7 days",
         "409 `IdempotencyKeyConflict`",
+        r#""error":"IdempotencyKeyConflict""#,
     ] {
         assert!(spec.contains(subject), "{subject} is missing from {spec}");
     }
