@@ -73,7 +73,7 @@ pub async fn create_payment(
     request.submit(&app).await
 }
 
-/// The shop reports that a payment was taken back
+/// The shop reports that a payment was taken back, as by a chargeback
 ///
 /// Records a chargeback, a bounced direct debit, or that the payment was recorded by mistake. An
 /// order in any status accepts reversals. The body names the order, and the payment by the

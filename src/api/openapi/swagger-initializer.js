@@ -31,8 +31,12 @@ window.onload = () => {
   let executeButton;
   document.addEventListener("click", ({ target }) => (executeButton = target.closest(".btn.execute")), { capture: true });
 
-  // Within a group, the commands come before the reads.
-  const sortKey = (operation) => `${operation.get("method") === "get" ? 1 : 0} ${operation.get("path")} ${operation.get("method")}`;
+  // Within a group, the commands come before the reads. Among each, the routes that need no id come
+  // first, because a client begins with those.
+  const sortKey = (operation) => {
+    const [method, path] = [operation.get("method"), operation.get("path")];
+    return `${method === "get" ? 1 : 0} ${path.includes("{") ? 1 : 0} ${path} ${method}`;
+  };
 
   // Swagger UI's own filter searches only the names of the groups, so "cancel" would find nothing.
   const opsFilter = (groups, phrase) => {
