@@ -82,6 +82,9 @@ pub enum EraseError {
 /// The decision in the audit log.
 const ERASE: &str = "erase";
 
+/// What a connection shows in place of an error that was erased.
+const ERASED_ERROR: &str = "the text of this error was removed when a customer was erased";
+
 /// Why an order that the inbox or an operator still has to deal with cannot be erased.
 pub const UNPROCESSED_EVENT: &str = "a webhook event or an issue about it is not dealt with yet";
 
@@ -198,16 +201,34 @@ pub fn erase_order(
     erase_reasons_and_record(db, &key, &order.order_id, reason)
 }
 
-/// Removes the last errors of a tenant's connections. Each may quote what an ERP has said about a
-/// customer, and none says about which one. A connection that still fails soon has a new error.
+/// Removes the texts of the last errors of a tenant's connections. Each may quote what an ERP has
+/// said about a customer, and none says about which one. A connection that fails still shows that.
 pub fn erase_errors_of_connections(db: &mut Db, tenant_id: &TenantId) -> Result<(), DbError> {
-    let of_tenant = connections::table.filter(connections::tenant_id.eq(tenant_id));
-    on_db!(db, conn => diesel::update(of_tenant)
-        .set((
-            connections::last_error.eq(None::<String>),
-            connections::pause_reason.eq(None::<String>),
-            connections::poll_error.eq(None::<String>),
-        ))
+    use connections::{last_error, pause_reason, poll_error};
+
+    let of_tenant = || connections::table.filter(connections::tenant_id.eq(tenant_id));
+    on_db!(&mut *db, conn => diesel::update(of_tenant().filter(last_error.is_not_null()))
+        .set(last_error.eq(ERASED_ERROR))
+        .execute(conn))?;
+    on_db!(&mut *db, conn => diesel::update(of_tenant().filter(pause_reason.is_not_null()))
+        .set(pause_reason.eq(ERASED_ERROR))
+        .execute(conn))?;
+    on_db!(db, conn => diesel::update(of_tenant().filter(poll_error.is_not_null()))
+        .set(poll_error.eq(ERASED_ERROR))
+        .execute(conn))?;
+    Ok(())
+}
+
+/// Removes the error texts of a message's attempts. Times and outcomes are kept.
+pub(super) fn erase_attempts(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    message_id: &str,
+) -> Result<(), DbError> {
+    on_db!(db, conn => diesel::update(attempts::table
+        .filter(attempts::tenant_id.eq(tenant_id))
+        .filter(attempts::message_id.eq(message_id)))
+        .set(attempts::detail.eq(None::<String>))
         .execute(conn))?;
     Ok(())
 }
@@ -456,11 +477,7 @@ fn erase_messages(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result
             .set(outbox::payload.eq(payload_without_content))
             .execute(conn))?;
 
-        on_db!(&mut *db, conn => diesel::update(attempts::table
-            .filter(attempts::tenant_id.eq(tenant_id))
-            .filter(attempts::message_id.eq(&message_id)))
-            .set(attempts::detail.eq(None::<String>))
-            .execute(conn))?;
+        erase_attempts(db, tenant_id, &message_id)?;
     }
 
     Ok(())

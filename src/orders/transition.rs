@@ -11,7 +11,7 @@ use connector::erp::MessageType;
 use ledger::{LedgerEvent, StateEvent};
 
 use super::rows::order::{self, CancelledBy, Change, FIRST_VERSION, OrderRow};
-use super::{Update, decision, lifecycle, restate};
+use super::{Update, decision, erase, lifecycle, restate};
 use crate::connections::connection::Destination;
 use crate::connections::connectors;
 use crate::db::{self, Db, DbError};
@@ -148,6 +148,14 @@ pub(crate) fn apply(
         if transition.may_have_lost_desired_state() {
             let order_id = &transition.order.order_id;
             restate::after_missed_message(db, tenant_id, order_id, transition.trace_id)?;
+        }
+    }
+
+    // The ERP still knows the customer of an erased order, and may name them when it rejects a
+    // later refund. An operator needs those words only until the message has ended.
+    for transition in transitions {
+        if transition.order.erased_at.is_some() && !State::open().contains(&transition.state) {
+            erase::erase_attempts(db, tenant_id, transition.message_id)?;
         }
     }
 

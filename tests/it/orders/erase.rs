@@ -309,6 +309,7 @@ on_both_databases! {
         assert_erased_from_the_file(world.database());
         assert_eq!((bedrichs_rows(), world.rows(decisions)), before);
         assert!(world.count("audit_log WHERE reason LIKE '%bedrich%'") >= 2);
+        assert_eq!(world.count("connections WHERE poll_error LIKE '%was erased'"), 1, "the poll still counts as failing");
 
         let again = anna.post("/v1/orders", "one", &order_of_zuzana(1)).await.expect(201);
         assert_eq!((again.json(), again.header("idempotent-replayed")), (made, Some("true")));
@@ -512,6 +513,26 @@ on_either_database! {
         assert_nothing_has_the_name(&world);
         let shown = order(&anna, &shipped).await;
         assert_eq!((&shown["shipments"][0]["carrier"], &shown["refundedAmount"]), (&json!("GLS"), &json!("5")));
+    }
+
+    async fn the_erp_names_an_erased_customer_only_until_its_message_has_ended(world: World) {
+        let (erp, server, anna) = (FakeErp::start(), FakeSmtp::start(), anna(&world));
+        let (order_id, _) = order_with_full_history(&world, &erp, &server, &anna).await;
+        erased(&erase(world.database(), &["--customer", ADDRESS]), 1);
+
+        let relay = ManualRelay::new(&world, &[]);
+        for (key, decision, body) in [("retried", "retry", json!({})), ("given-up", "resolve", json!({"outcome": "abandoned", "reason": "By hand"}))] {
+            erp.script(&[Step::Reject("Zuzana's account is blocked")]);
+            let refund = json!({"orderId": order_id, "amount": "5", "currency": "EUR"});
+            let refunded = anna.post("/v1/refunds", key, &refund).await.expect(201).json();
+            relay.drain(&world).await;
+            assert_eq!(columns_with_the_name(world.database()), BTreeSet::from(["attempts.detail".to_owned()]));
+
+            let operation_id = refunded["operationId"].as_str().expect("an id");
+            anna.post(&format!("/v1/operations/{operation_id}/{decision}"), key, &body).await.expect(200);
+            relay.drain(&world).await;
+            assert_nothing_has_the_name(&world);
+        }
     }
 
     /// An administrator looks at the list, and meanwhile the customer orders again and pays.
