@@ -31,6 +31,9 @@ use crate::{db, mail};
 /// Payments, reversals, refunds and shipments are kept permanently. The other events are kept for
 /// as long as their operation's idempotency key is retained. At most the newest 500 commands and the newest
 /// 500 payments are listed.
+///
+/// Tracking numbers and reasons can identify the customer. They are `null` unless the key has the
+/// scope `orders:read` as well.
 #[utoipa::path(
     get,
     path = "/v1/orders/{orderId}/history",
@@ -47,18 +50,22 @@ pub async fn get_order_history(reader: Reader) -> Result<HttpResponse, ApiError>
             return Ok(None);
         };
         let path = order_path(order_id);
-        Ok(Some(to_json(&HistoryView {
+        Ok(Some(HistoryView {
             links: Links::default()
                 .with("self", format!("{path}/history"))
                 .with("order", path),
             order_id: order_id.to_string(),
             events: events.into_iter().map(EventView::from).collect(),
-        })))
+        }))
     };
-    reader
+    let mut view = reader
         .find(find, Code::OrderNotFound, "There is no order with this id.")
-        .await
-        .map(json_response)
+        .await?;
+
+    if !reader.caller.has_scope("orders:read") {
+        view.events.iter_mut().for_each(EventView::hide_customer);
+    }
+    Ok(json_response(to_json(&view)))
 }
 
 error_responses! {
@@ -118,6 +125,25 @@ struct EventView {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     decision: Option<DecisionView>,
+}
+
+impl EventView {
+    /// Removes what can identify the customer. The receiver's words about an attempt stay, because
+    /// a key for monitoring needs them.
+    fn hide_customer(&mut self) {
+        if let Some(shipment) = &mut self.shipment {
+            shipment.tracking_number = None;
+        }
+        if let Some(refund) = &mut self.refund {
+            refund.reason = None;
+        }
+        if let Some(reversal) = &mut self.reversal {
+            reversal.reason = None;
+        }
+        if let Some(decision) = &mut self.decision {
+            decision.reason = None;
+        }
+    }
 }
 
 /// A command that concerned the order.

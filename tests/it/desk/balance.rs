@@ -226,7 +226,7 @@ on_both_databases! {
         let erase = ["erase", "--tenant", "acme", "--order", &fixture.order_id, "--reason", "asked"];
         let output = support::process::run(world.database().url(), &erase, &[]);
         assert!(output.status.success(), "{output:?}");
-        let auditor = world.caller(TENANT, "auditor", &["operations:read"]);
+        let auditor = world.caller(TENANT, "auditor", &["orders:read", "operations:read"]);
         let history = auditor.get(&format!("/v1/orders/{}/history", fixture.order_id)).await.expect(200).json();
         let mut events = history["events"].as_array().expect("a list").iter();
         let reversal = events.find_map(|event| event.get("reversal")).expect("it is listed");

@@ -18,10 +18,8 @@ fn shop_and_person(world: &World) -> (Caller, Caller) {
         CLIENT,
         &["orders:write", "payments:write", "messages:write"],
     );
-    (
-        shop,
-        world.caller(TENANT, "anna", &["operations:read", "operations:manage"]),
-    )
+    let of_person = ["orders:read", "operations:read", "operations:manage"];
+    (shop, world.caller(TENANT, "anna", &of_person))
 }
 
 /// Sends a command; returns the id of its operation.
@@ -119,11 +117,11 @@ on_either_database! {
 
     async fn refunds_and_shipments_are_listed_with_their_ids(world: World) {
         let shop = world.caller(TENANT, CLIENT, &["orders:write", "payments:write", "shipments:write"]);
-        let anna = world.caller(TENANT, "anna", &["operations:read"]);
+        let anna = world.caller(TENANT, "anna", &["orders:read", "operations:read"]);
         let body = with(&json!({"totals": {"gross": "39.90"}, "currency": "EUR"}));
         let made = shop.post("/v1/orders", "one", &body).await.expect(201).json();
         let (order, order_id) = (made["links"]["self"].as_str().expect("a path"), &made["orderId"]);
-        let shipment = json!({"orderId": order_id, "externalShipmentId": "OUT/1", "carrier": "DHL"});
+        let shipment = json!({"orderId": order_id, "externalShipmentId": "OUT/1", "carrier": "DHL", "trackingNumber": "JD01"});
         let shipped = shop.post("/v1/shipments", "s", &shipment).await.expect(201).json();
         let refund = json!({"orderId": order_id, "amount": "5.00", "currency": "EUR", "externalRefundId": "87", "reason": "Late"});
         let refunded = shop.post("/v1/refunds", "r", &refund).await.expect(201).json();
@@ -132,11 +130,16 @@ on_either_database! {
         let again = &events[3]["operationId"];
         assert_eq!(json!(events[1..]), json!([
             {"operationId": shipped["operationId"], "by": "shop", "shipment": {
-                "shipmentId": shipped["shipmentId"], "externalShipmentId": "OUT/1", "carrier": "DHL", "trackingNumber": null}},
+                "shipmentId": shipped["shipmentId"], "externalShipmentId": "OUT/1", "carrier": "DHL", "trackingNumber": "JD01"}},
             {"operationId": refunded["operationId"], "by": "shop", "refund": {
                 "refundId": refunded["refundId"], "amount": "5", "currency": "EUR", "externalRefundId": "87", "reason": "Late"}},
             {"operationId": again, "by": "shop", "command": {"name": "refunds.create", "status": "failed", "error": "DuplicateRefund"}},
         ]));
+
+        // A key for monitoring gets the events without what can identify the customer.
+        let events = history(&world.caller(TENANT, "monitor", &["operations:read"]), order).await;
+        let (shipment, refund) = (&events[1]["shipment"], &events[2]["refund"]);
+        assert_eq!(json!([shipment["carrier"], shipment["trackingNumber"], refund["amount"], refund["reason"]]), json!(["DHL", null, "5", null]));
     }
 
     async fn the_history_requires_the_operations_read_scope(world: World) {
