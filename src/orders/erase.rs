@@ -10,7 +10,7 @@ use model::email;
 use model::order::{Address, Discount, Order, OrderLine, OrderPayment};
 use model::payment::Reversal;
 
-use super::rows::order::{self, OrderRow};
+use super::rows::order::{self, Identity, OrderRow};
 use super::rows::refund::{self, Refund};
 use super::rows::shipment::{self, Shipment};
 use crate::access::audit_log::{Entry, record};
@@ -24,8 +24,8 @@ use crate::{issues, of_order, on_db, outbox as messages};
 /// Which orders to erase.
 #[derive(Clone, Copy, Debug)]
 pub enum EraseTarget<'a> {
-    /// One order, by its id.
-    Order(&'a OrderId),
+    /// One order, by its id or by its reference, such as `web/1042`.
+    Order(&'a str),
     /// All orders of a customer.
     Customer(Customer<'a>),
 }
@@ -58,7 +58,7 @@ impl Customer<'_> {
 #[derive(Debug, thiserror::Error)]
 pub enum EraseError {
     /// No order matches.
-    #[error("the tenant has no such order")]
+    #[error("the tenant has no such order, or its personal data is erased already")]
     Unknown,
     /// The customer id is in use in these channels, where it may belong to different people.
     #[error(
@@ -149,8 +149,12 @@ pub fn find_orders(
     target: EraseTarget<'_>,
 ) -> Result<Vec<OrderRow>, DbError> {
     let customer = match target {
-        EraseTarget::Order(order_id) => {
-            return Ok(order::find(db, tenant_id, order_id)?.into_iter().collect());
+        EraseTarget::Order(name) => {
+            let found = match order::identity(name) {
+                Identity::Id(order_id) => order::find(db, tenant_id, &OrderId::from(order_id))?,
+                Identity::ShopOrder { .. } => order::by_reference(db, tenant_id, name)?,
+            };
+            return Ok(found.into_iter().collect());
         }
         EraseTarget::Customer(customer) => customer,
     };

@@ -33,7 +33,7 @@ impl Erasure {
         target: EraseTarget<'_>,
     ) -> Result<Erasure, EraseError> {
         let shop_data = match target {
-            EraseTarget::Order(_) => ShopData::default(),
+            EraseTarget::Order(name) => shop_data::find_order(db, tenant_id, name)?,
             EraseTarget::Customer(customer) => shop_data::find(db, tenant_id, customer)?,
         };
         let erasure = Erasure {

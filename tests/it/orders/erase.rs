@@ -89,7 +89,7 @@ fn rejected(output: &Output) -> String {
 fn erased(output: &Output, orders: u32) {
     let said = String::from_utf8_lossy(&output.stdout);
     assert!(
-        output.status.success() && said.starts_with(&format!("{orders} orders ")),
+        output.status.success() && said.starts_with(&format!("{orders} order")),
         "{output:?}"
     );
 }
@@ -443,6 +443,9 @@ on_either_database! {
         erased(&erase(world.database(), &["--customer", ADDRESS]), 1);
         assert_nothing_has_the_name(&world);
 
+        // A repeated erasure changes nothing of what follows.
+        erased(&erase(world.database(), &["--order", "woocommerce/sk/1"]), 1);
+
         // The shop mends the order, and sends it again.
         let mut mended = shop_order_of_zuzana(1, "EUR");
         mended["date_modified_gmt"] = json!("2026-12-18T10:00:00");
@@ -460,6 +463,25 @@ on_either_database! {
         shop.send_order(&other).await;
         work(&world, &inbox).await;
         assert_eq!(world.count("issues WHERE state = 'open' AND code = 'import_unconfirmed'"), 1);
+    }
+
+    async fn an_order_is_erased_by_its_reference_although_no_search_finds_its_customer(world: World) {
+        let anna = anna(&world);
+        connect_to_none(&world, TENANT);
+        place(&anna, &order_of_zuzana(1)).await;
+        erased(&erase(world.database(), &["--order", "web/1"]), 1);
+        assert_nothing_has_the_name(&world);
+
+        // Of an order that was never imported, only the reason for a decision is left in the end.
+        Woo::connect(&world).send_order(&shop_order_of_zuzana(2, "ZZZ")).await;
+        work(&world, &inbox(&world, &[])).await;
+        close_issues(&anna).await;
+        world.database().execute("DELETE FROM issues; DELETE FROM shop_orders; DELETE FROM inbox_events");
+        assert_eq!(columns_with_the_name(world.database()), BTreeSet::from(["audit_log.reason".to_owned()]));
+
+        assert!(rejected(&erase(world.database(), &["--order", "woocommerce/sk/3"])).contains("no such order"));
+        erased(&erase(world.database(), &["--order", "woocommerce/sk/2"]), 1);
+        assert_nothing_has_the_name(&world);
     }
 
     async fn a_reason_is_erased_although_its_operation_and_its_issue_have_expired(world: World) {

@@ -5,19 +5,19 @@
 
 use std::collections::BTreeSet;
 
-use connector::shop::{Buyer, ShopConnector, Snapshot};
-use diesel::dsl::sql;
+use connector::shop::{Buyer, Snapshot};
+use diesel::dsl::{exists, sql};
 use diesel::prelude::*;
 use diesel::sql_types::{Bool, Text};
 use model::email;
 use order_service::connections::connectors;
-use order_service::connections::shop::{self, OrderKey, Shop};
-use order_service::db::schema::{inbox_events, issues, shop_orders};
+use order_service::connections::shop::{self, OrderKey, Shop, snapshots};
+use order_service::db::schema::{audit_log, inbox_events, issues, shop_orders};
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::id::TenantId;
 use order_service::issues::of_order as issues_of_order;
 use order_service::orders::erase::{self, Customer, EraseError, UNPROCESSED_EVENT};
-use order_service::orders::rows::order;
+use order_service::orders::rows::order::{self, Identity};
 use order_service::{of_order, on_db};
 
 /// What the inbox has of a customer, beyond the events and snapshots of their imported orders.
@@ -37,7 +37,7 @@ pub struct ShopData {
 pub struct NotImported {
     /// The shop, and its id of the order.
     pub key: OrderKey,
-    /// The order as the shop has last sent it.
+    /// The order as the shop has last sent it. It is empty if that is no longer stored.
     pub snapshot: Snapshot,
 }
 
@@ -72,7 +72,7 @@ pub fn find(
         let key = OrderKey::new(tenant_id, &channel, &external_order_id);
 
         if search.is_buyer(&channel, &payload) && !is_imported(db, &key)? {
-            let snapshot = search.parse(&channel, &payload).unwrap_or_default();
+            let snapshot = parse(search.shop(&channel), &payload).unwrap_or_default();
             found.not_imported.push(NotImported { key, snapshot });
         } else if search.is_mentioned_in(&payload) {
             found.mentioning_orders.push(key);
@@ -80,6 +80,34 @@ pub fn find(
     }
 
     Ok(found)
+}
+
+/// Finds an order that was never imported by its name, such as `woocommerce/sk/30`. No search for
+/// its customer leads to it once its snapshot has expired, or the shop has anonymised it.
+pub fn find_order(db: &mut Db, tenant_id: &TenantId, name: &str) -> Result<ShopData, DbError> {
+    let Identity::ShopOrder { channel, external } = order::identity(name) else {
+        return Ok(ShopData::default());
+    };
+    let key = OrderKey::new(tenant_id, channel, &external);
+
+    // The reasons in the audit log outlive the order's row.
+    let row = snapshots::find(db, &key)?;
+    let decisions = exists(of_order!(audit_log, key));
+    let has_decision: bool = on_db!(&mut *db, conn => diesel::select(decisions).get_result(conn))?;
+
+    let is_known = row.is_some() || has_decision;
+    if !is_known || is_imported(db, &key)? {
+        return Ok(ShopData::default());
+    }
+
+    let shop = shop::find(db, tenant_id, channel)?;
+    let payload = row.and_then(|row| row.snapshot).unwrap_or_default();
+    let snapshot = parse(shop.as_ref(), &payload).unwrap_or_default();
+
+    Ok(ShopData {
+        not_imported: vec![NotImported { key, snapshot }],
+        ..ShopData::default()
+    })
 }
 
 impl ShopData {
@@ -167,17 +195,28 @@ fn keep_from_import(db: &mut Db, key: &OrderKey, snapshot: &Snapshot) -> Result<
         .set(issues::forget_at.eq(None::<Timestamp>))
         .execute(conn))?;
 
+    // A repeated erasure has no snapshot, and must keep the identity that the first has noted.
+    let unmarked = of_order!(shop_orders, key).filter(shop_orders::erased_at.is_null());
     let mark = (
         shop_orders::erased_at.eq(db.now()?),
         shop_orders::identity.eq(snapshot.identity.as_deref()),
     );
-    on_db!(db, conn => diesel::update(of_order!(shop_orders, key)).set(mark).execute(conn))?;
+    on_db!(db, conn => diesel::update(unmarked).set(mark).execute(conn))?;
     Ok(())
 }
 
 fn is_imported(db: &mut Db, key: &OrderKey) -> Result<bool, DbError> {
     let order = order::by_shop_id(db, &key.tenant_id, &key.channel, &key.external_order_id)?;
     Ok(order.is_some())
+}
+
+/// The order in a shop's payload. `None` if the payload is unreadable, or the shop is gone.
+fn parse(shop: Option<&Shop>, payload: &str) -> Option<Snapshot> {
+    let shop = shop?;
+    let connector = connectors::shop(&shop.kind)?;
+    connector
+        .snapshot(payload, &shop.channel, &shop.settings)
+        .ok()
 }
 
 /// What an order without an id of ours is called, such as `woocommerce/sk/30`.
@@ -273,7 +312,8 @@ impl<'a> Search<'a> {
 
     /// Whether the customer has placed the order in a payload.
     fn is_buyer(&self, channel: &str, payload: &str) -> bool {
-        let Some((_, connector)) = self.shop(channel) else {
+        let shop = self.shop(channel);
+        let Some(connector) = shop.and_then(|shop| connectors::shop(&shop.kind)) else {
             return false;
         };
         let Buyer { customer_id, email } = connector.buyer(payload);
@@ -296,14 +336,8 @@ impl<'a> Search<'a> {
             .any(|address| has_whole_address(&payload, address))
     }
 
-    fn parse(&self, channel: &str, payload: &str) -> Option<Snapshot> {
-        let (shop, connector) = self.shop(channel)?;
-        connector.snapshot(payload, channel, &shop.settings).ok()
-    }
-
-    fn shop(&self, channel: &str) -> Option<(&Shop, &'static dyn ShopConnector)> {
-        let shop = self.shops.iter().find(|shop| shop.channel == channel)?;
-        Some((shop, connectors::shop(&shop.kind)?))
+    fn shop(&self, channel: &str) -> Option<&Shop> {
+        self.shops.iter().find(|shop| shop.channel == channel)
     }
 }
 

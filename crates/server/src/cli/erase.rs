@@ -7,11 +7,11 @@ use connector::erp::text::customer_name;
 use inbox::erasure::{NotImported, name_of};
 use model::order::Order;
 use order_service::config::Config;
-use order_service::id::{OrderId, TenantId};
+use order_service::id::TenantId;
 use order_service::orders::erase::{Customer, EraseTarget};
 use order_service::orders::rows::order::{self, Fulfilment, OrderRow};
 
-use super::{CliError, hint, open_existing, printable};
+use super::{CliError, hint, open_existing, printable, require_tenant};
 use crate::erasure::Erasure;
 
 #[derive(Args)]
@@ -33,9 +33,9 @@ pub(crate) struct Erase {
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 struct Selection {
-    /// Erase one order, by its id.
+    /// Erase one order, imported or not, by its reference, such as web/1042, or by its id.
     #[arg(long)]
-    order: Option<OrderId>,
+    order: Option<String>,
     /// Erase all orders of a customer, by the shop's customerId or by email address.
     #[arg(long)]
     customer: Option<String>,
@@ -44,7 +44,7 @@ struct Selection {
 /// Erases the orders and prints their number. On a terminal, it first lists them and asks.
 pub(crate) fn run(config: &Config, args: &Erase) -> Result<(), CliError> {
     let target = match (&args.selection.order, &args.selection.customer) {
-        (Some(order_id), _) => EraseTarget::Order(order_id),
+        (Some(name), _) => EraseTarget::Order(name),
         (None, customer) => EraseTarget::Customer(Customer {
             id: customer.as_deref().unwrap_or_default(),
             channel: args.channel.as_deref(),
@@ -52,6 +52,7 @@ pub(crate) fn run(config: &Config, args: &Erase) -> Result<(), CliError> {
     };
 
     let mut db = open_existing(config)?;
+    require_tenant(&mut db, &args.tenant)?;
     let erasure = Erasure::find(&mut db, &args.tenant, target)?;
 
     if stdin().is_terminal() && !is_confirmed(&erasure)? {
@@ -61,8 +62,8 @@ pub(crate) fn run(config: &Config, args: &Erase) -> Result<(), CliError> {
 
     writeln!(
         stdout(),
-        "{} orders erased; backups, logs, the shop and the ERP may still hold the data",
-        erasure.order_count()
+        "{} erased; backups, logs, the shop and the ERP may still hold the data",
+        count_orders(&erasure)
     )?;
     Ok(())
 }
@@ -82,13 +83,21 @@ fn is_confirmed(erasure: &Erasure) -> Result<bool, CliError> {
     }
     write!(
         stderr(),
-        "Erase the personal data of {} orders? This cannot be undone. [y/N] ",
-        erasure.order_count()
+        "Erase the personal data of {}? This cannot be undone. [y/N] ",
+        count_orders(erasure)
     )?;
 
     let mut answer = String::new();
     stdin().read_line(&mut answer)?;
     Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+}
+
+/// Such as `3 orders`.
+fn count_orders(erasure: &Erasure) -> String {
+    match erasure.order_count() {
+        1 => "1 order".to_owned(),
+        count => format!("{count} orders"),
+    }
 }
 
 /// An order's reference, date, customer and progress.
@@ -120,12 +129,16 @@ fn describe_imported(order: &OrderRow) -> Result<Row, CliError> {
 
 fn describe_not_imported(NotImported { key, snapshot }: &NotImported) -> Row {
     let date = snapshot.created_at.map(|at| at.date().to_string());
+    let progress = match snapshot.status.as_str() {
+        "" => "not imported".to_owned(),
+        status => format!("not imported, '{status}' in the shop"),
+    };
 
     [
         name_of(key),
         date.unwrap_or_default(),
         snapshot.summary.customer.clone().unwrap_or_default(),
-        format!("not imported, '{}' in the shop", snapshot.status),
+        progress,
     ]
 }
 

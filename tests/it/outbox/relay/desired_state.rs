@@ -299,7 +299,7 @@ on_both_databases! {
         assert_eq!(trade.newest_state().await, "order.released: 3 ship");
 
         // Erasure leaves nothing of any payload, nor the reason of the withdrawn refund.
-        let order_id = trade.order_id.clone().into();
+        let order_id = trade.order_id.clone();
         let erasure = Erasure::find(&mut trade.db(), TENANT, EraseTarget::Order(&order_id)).expect("nothing is open");
         erasure.execute(&mut trade.db(), "a test").expect("nothing has changed");
         let stored = format!("{:?}", world.database().everything()).to_lowercase();
