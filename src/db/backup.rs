@@ -102,7 +102,7 @@ impl Restore {
             url,
             "restore it with pg_restore or psql, then run 'order-service restored'",
         )?;
-        sqlite::require_directory(url)?;
+        sqlite::check_location(url)?;
         let target = sqlite::resolve_symlinks(target);
         let serving_lock = sqlite::lock_for_serving(&target)?;
         let staged = with_suffix(&target, RESTORING_SUFFIX);

@@ -90,7 +90,7 @@ impl Db {
 
     /// Like [`Db::open`], but creates a missing SQLite file.
     pub(super) fn open_or_create(url: &DatabaseUrl) -> Result<Db, OpenError> {
-        sqlite::require_directory(url)?;
+        sqlite::check_location(url)?;
         if let DatabaseUrl::Sqlite(path) = url {
             sqlite::create_if_missing(path)?;
         }

@@ -52,7 +52,7 @@ impl Pools {
     /// # Errors
     /// If the first connection fails, or another process serves the same SQLite file.
     pub fn open(url: &DatabaseUrl, size: u32, timeout: Duration) -> Result<Pools, OpenError> {
-        sqlite::require_directory(url)?;
+        sqlite::check_location(url)?;
         let serving_lock = match url {
             DatabaseUrl::Sqlite(path) => Some(Arc::new(sqlite::lock_for_serving(path)?)),
             DatabaseUrl::Postgres(_) => None,

@@ -75,12 +75,14 @@ pub(super) fn create_if_missing(path: &Path) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Checks that the directory of a SQLite file exists. Only the default one is created, so that a
-/// typo cannot start a new database.
-pub(super) fn require_directory(url: &DatabaseUrl) -> Result<(), OpenError> {
+/// Checks that a SQLite file is no mount point, and that its directory exists. Only the default
+/// directory is created, so that a typo cannot start a new database.
+pub(super) fn check_location(url: &DatabaseUrl) -> Result<(), OpenError> {
     let DatabaseUrl::Sqlite(path) = url else {
         return Ok(());
     };
+    refuse_mounted_file(path)?;
+
     let directory = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => return Ok(()),
@@ -98,8 +100,6 @@ pub(super) fn require_directory(url: &DatabaseUrl) -> Result<(), OpenError> {
 
 /// Takes the lock that allows one serving process per database, until the result is dropped.
 pub(super) fn lock_for_serving(path: &Path) -> Result<File, OpenError> {
-    refuse_mounted_file(path)?;
-
     let lock = with_suffix(&resolve_symlinks(path), ".serving");
     let file = File::create(&lock).map_err(|error| OpenError::Lock(lock.clone(), error))?;
     match file.try_lock() {
@@ -112,7 +112,8 @@ pub(super) fn lock_for_serving(path: &Path) -> Result<File, OpenError> {
 /// Refuses a database file that is itself a mount point, as after `docker run -v ./orders.db:…`.
 ///
 /// The newest commits are in the WAL beside the file. That WAL would stay inside the container, and
-/// be gone with it.
+/// be gone with it. A relay or a command would not see the WAL of a server outside the container,
+/// and could corrupt the file.
 fn refuse_mounted_file(path: &Path) -> Result<(), OpenError> {
     // A missing file is no mount point, and only Linux has this list.
     let (Ok(file), Ok(mounts)) = (fs::canonicalize(path), fs::read("/proc/self/mountinfo")) else {
@@ -273,6 +274,14 @@ mod tests {
                 "{file}"
             );
         }
+    }
+
+    /// Mounting a file takes privileges, but every Linux has this mount point.
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_process_that_does_not_serve_refuses_a_mount_point_too() {
+        let opened = crate::db::Db::open(&DatabaseUrl::Sqlite("/proc".into()));
+        assert!(matches!(opened, Err(OpenError::MountedFile(_))));
     }
 
     #[test]
