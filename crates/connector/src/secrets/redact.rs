@@ -216,10 +216,13 @@ fn tokens_in(url: &Url) -> Vec<String> {
     tokens.into_iter().flat_map(both_spellings).collect()
 }
 
-/// Whether a path, or one of its segments, has only lower-case words, like `/shop/sales-orders`.
+/// Whether a path, or one of its segments, has only lower-case words and versions, like
+/// `/api/v1/sales-orders`.
 fn is_words(path: &str) -> bool {
-    path.chars()
-        .all(|character| character.is_ascii_lowercase() || "/-_.".contains(character))
+    path.split(['/', '-', '_', '.']).all(|word| {
+        let is_version = matches!(word.as_bytes(), [b'v', b'0'..=b'9']);
+        is_version || word.bytes().all(|byte| byte.is_ascii_lowercase())
+    })
 }
 
 /// A variable's value, and each part of it that a remote system may quote alone: the token of
@@ -354,6 +357,11 @@ mod tests {
                 "https://erp.example/integrations/7f3k9q2m",
                 "integrations has no hook 7f3k9q2m",
                 "integrations has no hook [redacted]",
+            ),
+            (
+                "https://erp.example/api/v1/orders",
+                "Cannot POST /api/v1/orders",
+                "Cannot POST /api/v1/orders",
             ),
             (
                 "https://erp.example/catch/1234567/ab1cdef",

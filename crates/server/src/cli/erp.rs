@@ -32,7 +32,7 @@ pub(crate) enum Command {
     /// Create a tenant's ERP connection, or replace all its options. Pending messages are then
     /// delivered to it.
     Set(Set),
-    /// Print the connection's options, one in each line. Secrets are not shown.
+    /// Print the connection's options, one in each line, without secrets or the URL's query.
     Show(TenantName),
     /// Change or remove some of the connection's options, and keep the others.
     ///
