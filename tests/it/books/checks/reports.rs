@@ -244,6 +244,21 @@ on_both_databases! {
         assert_eq!(world.count("order_checks WHERE verdict = 'agrees' AND failing_since IS NULL"), 3);
         assert_eq!(check_of(&shop, &failing).await["checking"], "running");
     }
+
+    async fn a_valid_report_ends_the_issue_although_the_queue_has_no_record_of_the_failure(world: World) {
+        let (receiver, shop) = start(&world, REPORTS_SALES);
+        sell(&world, &shop, "1").await;
+        report(&receiver, "1", &json!({"status": "confirmd"}));
+        run_round(&world).await;
+        assert_eq!(open_issues(&world), ["report_invalid"]);
+
+        // A check that is made due again during its read is not put back, and so is left like this.
+        world.database().execute("UPDATE order_checks SET failing_since = NULL, due_at = ordered_at");
+        report(&receiver, "1", &json!({"status": "confirmed"}));
+        run_round(&world).await;
+
+        assert_eq!(open_issues(&world), Vec::<Value>::new());
+    }
 }
 
 on_postgres! {

@@ -19,6 +19,10 @@ use rust_decimal::Decimal;
 /// An order accepts no more shipments than this.
 const MAX_SHIPMENTS: usize = 100;
 
+/// The issues that say why an order's sale could not be read.
+pub(super) const ABOUT_READING: [IssueCode; 2] =
+    [IssueCode::ReportInvalid, IssueCode::CheckFailing];
+
 /// Our side of a sale.
 #[derive(Clone, Debug)]
 pub struct SaleFacts {
@@ -139,7 +143,11 @@ pub fn about_other_sale(sale: &Sale, facts: &SaleFacts) -> Option<Issue> {
 pub fn update_issues(issues: &mut IssueList, raised: Vec<Issue>, facts: &SaleFacts) {
     const OTHER_SALE: IssueCode = IssueCode::ReportOfOtherSale;
 
-    // A sale that was read too early does not prove that an earlier issue is over.
+    for code in ABOUT_READING {
+        issues.set(code, None);
+    }
+
+    // A sale that was read too early does not prove that any other issue is over.
     if !facts.is_current {
         issues.replace(&[], raised);
         return;

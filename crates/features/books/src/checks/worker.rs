@@ -18,6 +18,7 @@ use order_service::issues::{Issue, IssueCode, of_erp};
 use order_service::orders::rows::order;
 
 use super::perform::{Findings, Performer};
+use super::plan::ABOUT_READING;
 use super::schedule::{self, Watch, time_since};
 use super::throttle::Lane;
 use crate::queries::due_checks::{self, DueCheck, Ending};
@@ -194,7 +195,7 @@ impl Worker<'_> {
                 let issue = Issue::new(IssueCode::CheckFailing).detail(&failure.detail);
                 self.set_issue(due, Some(issue)).await?;
             }
-            Outcome::Read(_) | Outcome::NotReported if due.is_failing() => {
+            Outcome::NotReported if due.is_failing() => {
                 self.set_issue(due, None).await?;
             }
             _ => {}
@@ -232,7 +233,7 @@ impl Worker<'_> {
             };
 
             of_erp::update(db, &tenant_id, &order, |issues| {
-                for code in [IssueCode::ReportInvalid, IssueCode::CheckFailing] {
+                for code in ABOUT_READING {
                     issues.set(code, issue.clone().filter(|issue| issue.code == code));
                 }
             })
