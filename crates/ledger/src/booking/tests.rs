@@ -388,8 +388,8 @@ fn a_booking_that_fits_no_refund_stops_the_payouts_until_net_paid_agrees() {
     #[rustfmt::skip]
     check(only_payouts, &[
         // It matters which of two equal amounts is booked only if one of them is not ours to book.
-        ("pay 100, refund 30, refund 30.0", "payment 100, staff -30", "30.0 from card to anna"),
-        ("pay 100, refund 30, via 30 bank, refund 30.0", "payment 100, staff -30", "30.0 left after B-30"),
+        ("pay 100, refund 30, refund 30.0", "payment 100, staff -30", "30 from card to anna"),
+        ("pay 100, refund 30, via 30 bank, refund 30.0", "payment 100, staff -30", "30 left after B-30"),
         ("pay 100, reverse 30, refund 30", "payment 100, staff -30", "30 left after B-30"),
         // The sum leaves out money that may not have gone back.
         ("pay 100, refund 30, refund 20, via 20 unknown", "payment 100, staff -9", "ask about 20, 21 left after B-9"),
@@ -475,7 +475,7 @@ fn a_refund_that_replaces_a_deleted_one_is_not_paid_out_again() {
         ("pay 100, refund 30, delete 30, refund 30.0", "payment 100, payout 30", ""),
         ("pay 100, refund 30, delete 30, refund 10", "payment 100, payout 30", ""),
         // The old payout stands for no money that has gone another way, or may have.
-        ("pay 100, refund 30, delete 30, refund 30.0, via 30.0 unknown", "payment 100, payout 30", "ask about 30.0"),
+        ("pay 100, refund 30, delete 30, refund 30.0, via 30.0 unknown", "payment 100, payout 30", "ask about 30"),
     ]);
 }
 
