@@ -315,7 +315,8 @@ fn a_hold_is_compared_only_if_it_is_reported() {
 
 #[test]
 #[rustfmt::skip]
-fn a_cancelled_sale_cancels_its_order_only_if_neither_side_has_a_shipment() {
+fn a_cancelled_sale_cancels_its_order_only_if_the_customer_has_no_goods() {
+    let one_back = json!([{"lineId": "1", "shipped": 2, "returned": 1}]);
     let all_back = json!([{"lineId": "1", "shipped": 2, "returned": 2}]);
 
     check([
@@ -325,7 +326,8 @@ fn a_cancelled_sale_cancels_its_order_only_if_neither_side_has_a_shipment() {
         ("", json!({"status": "cancelled", "lines": lines(2, 0), "shipments": []}), "cancelled_sale, []"),
         ("", json!({"status": "cancelled", "shipments": [parcel("A", 2)]}), "ship A(2), cancelled_sale, []"),
         ("post 2", json!({"status": "cancelled", "shipments": []}), "cancelled_sale, []"),
-        ("post 2", json!({"status": "cancelled", "lines": all_back, "shipments": [parcel("A", 2)]}), "return, cancelled_sale, outstanding_return, []"),
+        ("post 2", json!({"status": "cancelled", "lines": one_back, "shipments": [parcel("A", 2)]}), "return, cancelled_sale, outstanding_return, []"),
+        ("post 2", json!({"status": "cancelled", "lines": all_back, "shipments": [parcel("A", 2)]}), "return, cancel, []"),
     ]);
 }
 
