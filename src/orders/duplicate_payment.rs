@@ -36,15 +36,26 @@ pub fn on_event(issues: &mut IssueList, event: &LedgerEvent, before: &Ledger) {
     issues.raise(question.subject(payment_id).value(reference));
 }
 
-/// Ends the question once the excess is gone, or somebody has reversed that payment.
+/// Ends the question once its answer no longer matters, or somebody has reversed that payment.
 pub(super) fn review(issues: &mut IssueList, ledger: &Ledger) {
     let is_reversed = |payment_id: &String| {
         let mut reversals = ledger.reversals().iter();
         reversals.any(|entry| entry.payment_id.as_ref() == Some(payment_id))
     };
 
-    issues
-        .end(|issue| issue.code == CODE && (!ledger.is_overpaid() || is_reversed(&issue.subject)));
+    let matters = may_owe_money(ledger);
+    issues.end(|issue| issue.code == CODE && (!matters || is_reversed(&issue.subject)));
+}
+
+/// Whether the recorded payments leave money that the customer may have to get back.
+fn may_owe_money(ledger: &Ledger) -> bool {
+    // An order of 100 is reported as paid twice, is cancelled, and gets a refund of 100. That refund
+    // may be for the only charge, so it does not show that another 100 are owed.
+    if ledger.state().cancelled_by().is_some() {
+        return ledger.balance().paid_for_sale() > Decimal::ZERO;
+    }
+
+    ledger.is_overpaid()
 }
 
 /// The event of the answer "only once": the whole payment is reversed, like any other that was

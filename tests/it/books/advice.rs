@@ -380,7 +380,12 @@ fn an_excess_payment_is_a_question_for_as_long_as_it_may_repeat_another() {
         ("pay 30, overpay 30, refund 30", &[]),
         ("pay 30, overpay 30, reverse 30", &[]),
         ("pay 30, overpay 30, reverse 10", &[PaidNotRefunded]),
-        ("pay 30, overpay 30, cancel, refund 30", &[PaidNotRefunded]),
+        // The refund of a cancelled order may be for the only charge.
+        (
+            "pay 30, overpay 30, cancel, refund 30",
+            &[PaymentMayBeDuplicate],
+        ),
+        ("pay 30, overpay 30, cancel, refund 60", &[]),
         // No earlier payment stands that this one could repeat.
         ("overpay 40", &[PaidNotRefunded]),
         ("pay 30, reverse 30, overpay 40", &[PaidNotRefunded]),

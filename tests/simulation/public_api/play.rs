@@ -239,6 +239,15 @@ impl<'a> Play<'a> {
         });
         self.post("/v1/refunds", &refund).expect("it was paid");
         self.known.refunds += 1;
+
+        // If the order is cancelled, that refund has not ended the question about the charge.
+        for issue in self.entries_in_issue_list() {
+            if issue["code"] == IssueCode::PaymentMayBeDuplicate.as_str() {
+                let resolve = format!("/v1/issues/{}/resolve", text(&issue["issueId"]));
+                let answer = json!({"outcome": "answer", "answer": "twice"});
+                self.send(Client::Operator, "POST", &resolve, &answer);
+            }
+        }
     }
 
     /// A full refund may have cancelled the order. The shop then cancels its own order too, and
@@ -647,16 +656,23 @@ impl Play<'_> {
     /// The order's issues in the API's list, with nothing but their codes.
     pub fn listed_issues(&self) -> Vec<Issue> {
         let mut listed = Vec::new();
+        for entry in self.entries_in_issue_list() {
+            let code = IssueCode::from_text(&text(&entry["code"]));
+            listed.push(Issue::new(code.expect("no message is a dead letter")));
+        }
+        listed
+    }
+
+    /// What all pages of `GET /v1/issues` have about the order.
+    fn entries_in_issue_list(&self) -> Vec<Value> {
+        let mut listed = Vec::new();
 
         let mut path = "/v1/issues?limit=100".to_owned();
         loop {
             let page = self.system.get(&path);
             let issues = page["issues"].as_array().expect("a list").iter();
             let of_order = issues.filter(|issue| issue["orderId"] == self.order_id);
-            for issue in of_order {
-                let code = IssueCode::from_text(&text(&issue["code"]));
-                listed.push(Issue::new(code.expect("no message is a dead letter")));
-            }
+            listed.extend(of_order.cloned());
 
             let Some(cursor) = page["nextCursor"].as_str() else {
                 return listed;
