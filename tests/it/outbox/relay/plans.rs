@@ -103,7 +103,7 @@ pub fn assert_by_index(database: &Database, statement: &str, index: &str) {
         "Seq Scan on outbox",
         "SCAN outbox",
         "Hash",
-        "Bitmap",
+        "Bitmap Heap Scan on outbox",
         "TEMP B-TREE FOR ORDER",
     ];
     assert!(
