@@ -127,7 +127,7 @@ fn write_summary(summary: &Summary) -> io::Result<()> {
     )?;
     if summary.missing > 0 && summary.queued > 0 {
         let note =
-            "when these orders have arrived, run this again: with Odoo, that resends their money";
+            "when these orders have arrived, run this again with --fix, to resend their lost money";
         writeln!(stderr(), "order-service: {note}")?;
     }
     if summary.extra.is_none() {
