@@ -77,13 +77,13 @@ pub fn configure(config: &mut ServiceConfig) {
                 - `InsufficientStock`: the order was rejected, and this response is stored.",
             body = Problem,
             content_type = "application/problem+json",
+            headers(("Retry-After" = u32, description = "Seconds to wait, if a retry can help.")),
             example = json!({
                 "status": 409,
                 "error": "IdempotencyKeyConflict",
                 "detail": "This key was used with a different payload. Nothing was executed.",
                 "links": { "operation": "/v1/operations/op_01a2de3ae3b4743d8d983b6c9af7b295" },
-            }),
-            headers(("Retry-After" = u32, description = "Seconds to wait, if a retry can help.")),
+            })
         ),
         (
             status = "default",
