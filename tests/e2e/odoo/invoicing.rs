@@ -99,15 +99,18 @@ on_postgres! {
         firm.ship("once", 3).await;
         firm.expect("41.65 matched | 41.65", &[]);
 
-        // A refund that is not for an excess takes the sale back.
+        let odoo = &firm.tenant.odoo;
+        let credit_notes = || odoo.lines("state", "account_move WHERE move_type = 'out_refund'");
+        assert_eq!(credit_notes(), Vec::<String>::new());
+
+        // A refund that is not for an excess takes the sale back. Its draft is cancelled with the sale.
         let order_id = firm.sell("refunded", ON_ORDER).await;
         firm.refund(&order_id, "1", "41.65", 3).await;
         firm.settle().await;
         firm.expect(" | 41.65, -41.65", &[]);
 
-        let odoo = &firm.tenant.odoo;
         assert_eq!(odoo.lines("state", "sale_order"), ["sale", "sale", "cancel"]);
-        assert_eq!(odoo.database.count("account_move WHERE move_type = 'out_refund'"), 0);
+        assert_eq!(credit_notes(), ["cancel"]);
         let open_items = "account_move_line WHERE parent_state = 'posted' AND amount_residual <> 0 \
             AND account_id IN (SELECT id FROM account_account WHERE account_type = 'asset_receivable')";
         assert_eq!(odoo.database.count(open_items), 0);
