@@ -68,10 +68,27 @@ impl Receivers {
         }
     }
 
-    /// Whether the shop's receiver and the service's `order` have each of the ERP's shipments once.
+    /// Whether the shop's receiver and the service's `order` have each of the ERP's shipments, and
+    /// no piece of them twice.
     pub fn check_shipments(&self, order: &Value) -> Result<(), Violation> {
-        let recorded = sorted_texts(items(&order["shipments"]), "externalShipmentId");
-        if recorded != self.shipments || self.parcels != self.shipments {
+        let shipments = items(&order["shipments"]);
+        let mut recorded = sorted_texts(shipments, "externalShipmentId");
+        let is_shop_told = self.parcels == recorded;
+
+        // `OUT/1` holds a mug too many, which the customer then buys. That mug is `OUT/1 #2`.
+        recorded.retain(|name| !name.contains(" #"));
+
+        let has_too_many = |line: &Value| {
+            let pieces: Decimal = shipments
+                .iter()
+                .flat_map(|shipment| items(&shipment["items"]))
+                .filter(|item| item["lineId"] == line["line_id"])
+                .map(|item| number(&item["qty"]))
+                .sum();
+            pieces > number(&line["shipped"])
+        };
+
+        if !is_shop_told || recorded != self.shipments || self.lines.iter().any(has_too_many) {
             return Err(Violation::OtherShipments);
         }
         Ok(())
