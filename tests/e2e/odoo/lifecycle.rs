@@ -8,7 +8,7 @@ use order_service::commands::withdraw_refund::WithdrawShopRefund;
 use serde_json::{Value, json};
 
 use super::tenant::Tenant;
-use support::world::{TENANT, World, on_postgres};
+use support::world::{World, on_postgres};
 
 /// A line at 10 EUR a piece, plus 19 %.
 fn line(line_id: &str, sku: &str, qty: u32) -> Value {
