@@ -51,7 +51,7 @@ on_postgres! {
         shop.expect("sale 30.70", &["short_delivery"]);
 
         shop.refund("12.90", &[(MUG, 1)]).await;
-        shop.expect_books("-12.90 8400/19%, 30.70 8400/19% | 30.70, -12.90", &[]);
+        shop.expect_books("30.70 8400/19%, -12.90 8400/19% | 30.70, -12.90", &[]);
         shop.expect_agreement();
     }
 
