@@ -284,7 +284,7 @@ on_both_databases! {
         let refund = json!({"orderId": fixture.order_id, "amount": 9, "currency": "EUR", "returnedVia": "none"});
         fixture.shop.post("/v1/refunds", "refund", &refund).await.expect(201);
         let issues = fixture.operator.page("/desk/issues").await;
-        assert_eq!(values(&issues, "outcome"), ["answer", "again"]);
+        assert_eq!(values(&issues, "outcome"), ["answer"]);
 
         let path = format!("/desk/issues/{}/resolve", values(&issues, "issue")[0]);
         let form = [("key", "voucher"), ("outcome", "answer"), ("answer", "never")];
