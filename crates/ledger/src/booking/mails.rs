@@ -6,8 +6,8 @@
 //!
 //! A customer has transferred 36, and the goods ship before the accountant books the bank's
 //! statement. The ERP has an open invoice, whose mail and PDF would ask for those 36 again. So an
-//! open invoice is sent only if the customer really has to pay it. Any other is *withheld* until the
-//! ERP shows it as paid.
+//! open invoice is sent only if the customer really has to pay it. Any other is *withheld* until
+//! the ERP shows it as paid.
 
 use chrono::NaiveDate;
 use model::order::Order;

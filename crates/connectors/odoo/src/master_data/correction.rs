@@ -134,8 +134,8 @@ fn lives_at_billing_address(contact: &Json, order: &Order) -> bool {
     })
 }
 
-/// The values to write to one of the customer's contacts. A field is corrected only if it still says
-/// what the order had said, so whatever staff have entered stays.
+/// The values to write to one of the customer's contacts. A field is corrected only if it still
+/// says what the order had said, so whatever staff have entered stays.
 fn corrections(contact: &Json, sale: &EditedSale<'_>) -> Map<String, Value> {
     let mut values = Map::new();
     let mut correct = |field: &str, old: &str, new: &str| {

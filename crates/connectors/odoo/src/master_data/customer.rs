@@ -4,9 +4,9 @@
 //! Odoo prints the customer's name on every invoice and parcel. So Anna and Bernd are two customers,
 //! even if they order with one e-mail address or from one account.
 //!
-//! Existing contacts are reused, and only a [correction](super::correction) changes one. A new contact
-//! gets an external id that is derived from what identifies it, so concurrent first orders of one
-//! customer create one contact.
+//! Existing contacts are reused, and only a [correction](super::correction) changes one. A new
+//! contact gets an external id that is derived from what identifies it, so concurrent first orders
+//! of one customer create one contact.
 
 use connector::Failure;
 use connector::erp::text::{customer_name, non_blank, returning_customer, vat_number};
