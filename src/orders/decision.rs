@@ -467,7 +467,8 @@ pub fn review(issues: &mut IssueList, ledger: &Ledger, erp: Capabilities) {
         _ => false,
     });
 
-    review_declined_cancellation(issues, ledger);
+    review_client_cancellation(issues, ledger);
+    review_operator_cancellation(issues, ledger);
     review_returns(issues, ledger);
 
     let unclear_refunds = super::questions::about_refunded_goods(ledger);
@@ -480,17 +481,27 @@ pub fn review(issues: &mut IssueList, ledger: &Ledger, erp: Capabilities) {
     issues.set(IssueCode::GoodsStopped, goods_stopped(issues, ledger, erp));
 }
 
-/// Raises or removes the issue of an operator's cancellation that the ERP has declined, and removes
-/// that of a client's cancellation once the order is reopened, cancelled, or shipped and refunded.
-fn review_declined_cancellation(issues: &mut IssueList, ledger: &Ledger) {
-    if client_cancel_declined(ledger).is_none() {
-        issues.0.retain(|(issue, _)| {
-            let is_of_client =
-                issue.code == IssueCode::CancelRejected && issue.subject == BY_CLIENT;
-            !is_of_client
-        });
-    }
+/// Updates the issue of a client's cancellation that the ERP has declined, and removes it once the
+/// order is reopened, cancelled, or shipped and refunded. Only the ERP's response raises it.
+fn review_client_cancellation(issues: &mut IssueList, ledger: &Ledger) {
+    let is_of_client =
+        |issue: &Issue| issue.code == IssueCode::CancelRejected && issue.subject == BY_CLIENT;
 
+    let Some(issue) = client_cancel_declined(ledger) else {
+        issues.0.retain(|(issue, _)| !is_of_client(issue));
+        return;
+    };
+
+    // The advice depends on where the goods are, which the ERP often reports only afterwards.
+    let known = issues.open(issue.code).find(|open| is_of_client(open));
+    if known.is_some() {
+        let issue = with_known_reason(issue, known);
+        issues.raise(issue);
+    }
+}
+
+/// Raises or removes the issue of an operator's cancellation that the ERP has declined.
+fn review_operator_cancellation(issues: &mut IssueList, ledger: &Ledger) {
     if let Some(issue) = cancel_declined(ledger) {
         let known = issues.open(issue.code).next();
         let issue = with_known_reason(issue, known);

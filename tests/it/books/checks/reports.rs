@@ -436,11 +436,19 @@ on_either_database! {
         receiver.with(|reports| reports.declines = true);
         shop.post(&format!("/v1/orders/{order_id}/cancel"), "cancel", &json!({})).await.expect(200);
         ManualRelay::new(&world, &[]).drain(&world).await;
-        run_round(&world).await;
 
-        let check = check_of(&shop, &order_id).await;
-        assert_eq!((&check["verdict"], &check["issues"][0]["code"]), (&json!("differs"), &json!("cancel_rejected")), "{check}");
-        assert!(check["issues"][0]["detail"].as_str().is_some_and(|detail| detail.contains(REASON)), "{check}");
+        let check = eventually(SOON, "the verdict after the parcel", async || {
+            run_round(&world).await;
+            let check = check_of(&shop, &order_id).await;
+            (check["verdict"] != "not_checked").then_some(check)
+        })
+        .await;
+        assert_eq!(check["verdict"], "differs", "{check}");
+        let issues = check["issues"].as_array().expect("a list");
+        let declined = issues.iter().find(|issue| issue["code"] == "cancel_rejected");
+        let detail = declined.and_then(|issue| issue["detail"].as_str()).expect("the cancellation's issue");
+        assert!(detail.contains(REASON) && detail.contains("The goods have left."), "{detail}");
+
         let page = Operator::new(&world).await.page(&format!("/desk/orders/{order_id}")).await;
         let (_, card) = page.split_once("No figure differs").expect("the card names the cause");
         assert!(card.contains(REASON), "{page}");
