@@ -298,8 +298,11 @@ pub fn shop_with(world: &World, erp: &FakeErp, unknown_outcome: &str) -> Caller 
 pub async fn submit<C: Command + Clone>(world: &World, order_id: &str, body: &Value) {
     let config = relay_config(world.database(), &[]);
     let mut db = Db::open(&config.database).expect("the database opens");
-    let client = internal::of_client(&mut db, TENANT, "web", &["orders:write", "payments:write"])
-        .expect("a key");
+    let mut scopes = vec!["orders:write", "payments:write"];
+    if !scopes.contains(&C::SPEC.scope) {
+        scopes.push(C::SPEC.scope);
+    }
+    let client = internal::of_client(&mut db, TENANT, "web", &scopes).expect("a key");
     let version = &world.rows(&format!(
         "SELECT version FROM orders WHERE order_id = '{order_id}'"
     ))[0]["version"];

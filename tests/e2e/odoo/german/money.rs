@@ -1,8 +1,10 @@
 //! The shop's status does not prove that money has moved, so the service asks before it books any.
 
+use order_service::commands::record_money::RecordMoney;
 use serde_json::json;
 
 use crate::odoo::shop::{MUG, Shop};
+use support::relay::submit;
 use support::world::{World, on_postgres};
 
 const INVOICED: &str = "17.80 8400/19%";
@@ -76,6 +78,27 @@ on_postgres! {
         shop.expect_books(&format!("{INVOICED}, -17.80 8400/19% | 17.80"), &["refund_return_unknown"]);
         shop.answer("dashboard").await;
         shop.expect_books(&format!("{INVOICED}, -17.80 8400/19% | 17.80, -17.80"), &[]);
+    }
+
+    async fn a_transfer_that_never_came_leaves_an_unpaid_order_that_can_still_be_paid(world: World) {
+        let mut shop = Shop::with_german_books(&world);
+        shop.buy_unpaid(&[(MUG, 1)]).await;
+        shop.set_status("processing").await;
+        shop.set_status("on-hold").await;
+        shop.expect_advice(&["No, the money never came"]).await;
+
+        let answer = json!({"direction": "never_came", "amount": "17.80", "netPaid": "17.80"});
+        submit::<RecordMoney>(&world, &shop.order_id(), &answer).await;
+        shop.settle().await;
+        shop.expect_agreement();
+        assert_eq!(shop.shown().await["balance"]["mayShip"], false);
+
+        shop.set_status("processing").await;
+        shop.expect("sale 17.80 1", &[]);
+        shop.ship(1).await;
+        shop.expect_books(&format!("{INVOICED} | "), &[]);
+        shop.expect_agreement();
+        assert_eq!(shop.shown().await["balance"]["netPaid"], "17.8");
     }
 
     async fn a_dispute_after_shipping_offers_the_reversal_and_books_nothing(world: World) {
