@@ -427,7 +427,7 @@ on_either_database! {
     }
 
     async fn a_declined_cancellation_differs_with_the_reason_of_the_erp(world: World) {
-        const REASON: &str = "The ERP returned 422: Goods have left already.";
+        const REASON: &str = "could not be cancelled: the ERP returned 422: Goods have left already.";
         let (receiver, shop) = start(&world, FOLLOWS_AND_REPORTS);
         let order_id = sell(&world, &shop, "1").await;
 
