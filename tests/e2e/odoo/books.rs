@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use connector::Failure;
 use connector::erp::{Gateway, MessageType, Outgoing};
+use ledger::{Ledger, OrderState, StoredLedger};
 use model::body::Body;
 use order_service::connections::connection::Connection;
 use order_service::connections::connectors;
@@ -60,6 +61,23 @@ fn message(message_type: MessageType, number: u32, document: &Value) -> Outgoing
         content: connector::erp::Content::read(&document),
         ..trial.delivery(message_type, number)
     }
+}
+
+/// The only refund of an order, with the ledger that the relay would load.
+fn first_refund(order: &Value, refund: &Value) -> Outgoing {
+    let document = json!({"order": order, "refund": refund});
+    let mut message = message(MessageType::RefundCreated, 0, &document);
+
+    let content = message.content.clone();
+    let mut ledger = Ledger::from_stored(StoredLedger {
+        state: OrderState::Confirmed,
+        ..StoredLedger::new(content.order.expect("the order can be read"))
+    });
+    let refund = content.refund.expect("the refund can be read");
+    ledger.add_refunds_without_split(vec![(content.refund_id, refund)]);
+
+    message.ledger = Some(Box::new(ledger));
+    message
 }
 
 /// Exports and confirms an order, and returns the id of its sale.
@@ -453,11 +471,7 @@ async fn documents_are_fit_to_send() {
     );
     let refund = json!({"refundId": "ref_1", "orderId": "ord_1", "externalRefundId": "122", "amount": "25.80", "currency": "EUR",
         "items": [{"lineId": "346", "qty": 2, "amount": "25.80"}]});
-    let message = message(
-        MessageType::RefundCreated,
-        0,
-        &json!({"order": order, "refund": refund}),
-    );
+    let message = first_refund(&order, &refund);
     gateway.send(&message).await.expect("it is credited");
     let note = odoo.lines(
         "ref, amount_total, reversed_entry_id",
