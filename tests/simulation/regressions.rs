@@ -942,3 +942,23 @@ fn a_refunded_piece_does_not_ship_although_a_later_discount_has_the_same_amount(
     ];
     assert_properties_hold(setup, &steps);
 }
+
+#[test]
+fn a_receiver_that_credits_no_more_than_it_has_invoiced_has_the_right_net_sale() {
+    let setup = Setup {
+        method: Method::CashOnDelivery,
+        ordered: [1, 2],
+        erp: Erp::FollowsDesiredState,
+        has_clerk: false,
+        ..BY_CARD
+    };
+    let steps = [
+        Step::plain(Event::RefundByHand(10, ManualReturn::NotAtAll)),
+        Step::plain(Event::RefundAmount(30)),
+        Step::plain(ShipAll),
+        with(Edit(1, -1), Webhook::Lost),
+        Step::plain(Event::Invoice),
+        Step::plain(Event::ChangePrice(0, -3)),
+    ];
+    assert_properties_hold(setup, &steps);
+}

@@ -32,8 +32,10 @@ pub(super) fn compare_net_sale(
     };
 
     // A shop lets staff reduce an order below its refunds, which makes the net sale negative. If
-    // the ERP has no documents, it has nothing to credit, and zero is the right figure.
-    if !has_documents {
+    // the ERP has no documents, it has nothing to credit, and zero is the right figure. So it is for
+    // an ERP that has done as it was told.
+    let has_stopped_at_zero = books.stops_at_zero && in_erp.abs() <= tolerance;
+    if !has_documents || has_stopped_at_zero {
         in_shop = in_shop.max(Decimal::ZERO);
     }
 

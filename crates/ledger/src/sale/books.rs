@@ -27,6 +27,8 @@ pub struct SaleBooks {
     /// Whether staff have written an invoice for this order that is not linked to the sale, and is
     /// therefore not among `documents`.
     pub has_unlinked_invoice: bool,
+    /// Whether the ERP is told a net sale of zero in place of a negative one, as a receiver is.
+    pub stops_at_zero: bool,
     /// The customer of the newest invoice, or else the customer who is going to get the invoice.
     pub customer: Option<ErpId>,
 }

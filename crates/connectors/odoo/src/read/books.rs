@@ -52,6 +52,7 @@ pub(super) fn of(
         next_invoice: Some(invoicing.next_invoice()),
         has_unlinked_invoice,
         customer: invoicing.customer().map(erp_id),
+        stops_at_zero: false,
     }
 }
 

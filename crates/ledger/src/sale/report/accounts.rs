@@ -39,6 +39,7 @@ fn books(report: &SaleReport) -> Option<SaleBooks> {
         total: invoiced + to_invoice,
         documents,
         to_invoice,
+        stops_at_zero: true,
         ..SaleBooks::default()
     })
 }
