@@ -962,3 +962,32 @@ fn a_receiver_that_credits_no_more_than_it_has_invoiced_has_the_right_net_sale()
     ];
     assert_properties_hold(setup, &steps);
 }
+
+#[test]
+fn a_refund_that_was_not_sent_hides_no_wrong_tax_while_the_net_sale_agrees() {
+    let setup = Setup {
+        method: Method::CashOnDelivery,
+        has_clerk: false,
+        invoice: Some(InvoiceWhen::Paid),
+        ..BY_CARD
+    };
+    let unpaid = [
+        Step::plain(ShipAll),
+        Step::plain(Event::RefundAmount(10)),
+        Step::plain(Event::RefundAmount(20)),
+        with(Event::RefundTax, Webhook::Lost),
+        Step::plain(Edit(1, -2)),
+    ];
+    let by_hand = Event::RefundByHand(3, ManualReturn::NotAtAll);
+    let charged_back = [
+        Step::plain(Pay),
+        Step::plain(Event::RefundAmount(20)),
+        Step::plain(Event::Chargeback(EVERYTHING, Dispute::Recorded)),
+        with(by_hand, Webhook::Lost),
+        Step::plain(Edit(1, -1)),
+    ];
+
+    for (ordered, steps) in [([2, 1], unpaid), ([1, 1], charged_back)] {
+        assert_properties_hold(Setup { ordered, ..setup }, &steps);
+    }
+}

@@ -151,13 +151,18 @@ fn has_open_cause(
     let is_beyond_refunds =
         code == IssueCode::ShortDelivery && is_shortfall_beyond_refunds(issues, comparison, ledger);
 
+    // A refund that staff have booked changes the tax only together with the net sale.
+    let is_only_of_tax = code == IssueCode::TaxDiffers && !comparison.has(DifferenceKind::NetSale);
+
     issues.0.iter().any(|(cause, state)| {
         let is_too_small =
             is_beyond_refunds && cause.code.is_unrecorded_refund() && cause.params.amount.is_some();
+        let is_unrelated = is_only_of_tax && cause.code.is_unrecorded_refund();
 
         *state == IssueState::Open
             && explains(cause, code)
             && !is_too_small
+            && !is_unrelated
             && !money_issues::is_gap_beyond_stopped_payout(cause, comparison, ledger)
     })
 }
