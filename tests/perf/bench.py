@@ -2,7 +2,8 @@
 
 The measurements are interleaved and repeated three times, so that a noisy machine affects all alike.
 `QUICK=1` runs one short round and only prints; `ONLY=backlog` runs one part. `AGAINST=binary` also compares
-the service with another build, and `checks.py` describes `ONLY=checks`, which includes `ONLY=statements`. A full run fails if a result is beyond its limit.
+the service with another build, and `checks.py` describes `ONLY=checks`, which includes `ONLY=statements`.
+A full run fails if a result is beyond its limit.
 """
 
 import argparse

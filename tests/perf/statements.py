@@ -124,7 +124,8 @@ class Life:
     def submit(self, path, bodies):
         """Submits one command for each tenant, and returns the responses."""
         responses = []
-        for self.service.key, body in zip(self.keys, bodies, strict=True):
+        for key, body in zip(self.keys, bodies, strict=True):
+            self.service.key = key
             responses.append(self.service.post(path, body))
         self.come_to_rest()
         return responses
