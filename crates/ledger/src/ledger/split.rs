@@ -336,18 +336,24 @@ impl Ledger {
     ///
     /// The customer is charged 100 twice. A refund of 100 repays the second charge, even if the shop
     /// lists all lines in it. But a refund of 10 that names a mug is for that mug, and the 100 are
-    /// still owed.
+    /// still owed. So is an excess of 6, which would otherwise take the mug out of that refund.
     pub(super) fn split_new_refund(&self, id: &str, refund: &Refund) -> RefundEntry {
         let (id, refund) = (Some(id.to_owned()), refund.clone());
 
-        let leaves_excess =
-            self.reduced_lines.is_empty() && refund.amount < self.balance().overpaid();
-        if leaves_excess && refund.items.iter().any(names_pieces) {
-            let split = Split::whole_credit(refund.items.clone());
-            return RefundEntry { id, refund, split };
+        let before = self.balance();
+        let has_excess = self.reduced_lines.is_empty() && before.overpaid() > Decimal::ZERO;
+        let is_for_pieces =
+            refund.items.iter().any(names_pieces) && refund.amount != before.overpaid();
+        if !has_excess || !is_for_pieces {
+            return self.split_refund(id, refund);
         }
 
-        self.split_refund(id, refund)
+        // What the refund has beyond its pieces repays the excess once the refund is added.
+        let split = Split {
+            waived: before.with_refund(refund.amount).waived - before.waived,
+            ..Split::whole_credit(refund.items.clone())
+        };
+        RefundEntry { id, refund, split }
     }
 
     /// Splits a refund into a repayment and a credit, without adding the refund to the ledger.

@@ -225,6 +225,8 @@ fn the_refund_of_an_excess_payment_credits_nothing() {
         // What goes beyond the excess, or is for goods, is a credit as always.
         ("overpay 100, refund 110 mug 1", [10, 90, 0, 7]),
         ("overpay 100, refund 10 mug 1", [10, 90, 100, 7]),
+        ("overpay 6, refund 10 mug 1", [10, 90, 6, 7]),
+        ("overpay 6, refund 16 mug 1", [10, 90, 0, 7]),
         ("overpay 100, refund 10 mug 1, refund 100", [10, 90, 0, 7]),
         ("refund 10 mug 1, overpay 100, refund 100", [10, 90, 0, 7]),
     ];
