@@ -145,10 +145,18 @@ on_postgres! {
         let mut shop = Shop::with_bookkeeping(&world);
         shop.sell("ines", 3, "card").await;
 
-        // The shop replaces a refund of 10 with one of 30.
+        // The shop replaces a refund of 10 with one of 30. The first payout fits no refund any more,
+        // so the rest is left to staff.
         shop.refund("10.00", &[]).await;
         shop.delete_refund().await;
         shop.refund("30.00", &[]).await;
+        assert_eq!(shop.named_money(), ["43.60", "-10.00"]);
+        shop.expect_issue("payout_stopped", "Book an outgoing payment of 20.00 EUR");
+
+        let number = shop.tenant.odoo.lines("name", "sale_order").concat();
+        let journal = shop.tenant.odoo.card_journal();
+        shop.book_on_customer(json!({"payment_type": "outbound", "amount": 20, "journal_id": journal, "memo": number}));
+        shop.settle().await;
         assert_eq!(shop.named_money(), ["43.60", "-10.00", "-20.00"]);
         shop.expect_agreement();
 
