@@ -30,7 +30,7 @@ fn detects_select_then_insert() {
     assert_detected(
         "ALTER TABLE claims DROP CONSTRAINT claims_pkey CASCADE, ADD COLUMN serial BIGSERIAL PRIMARY KEY; \
          ALTER TABLE operations DROP CONSTRAINT operations_pkey CASCADE, ADD COLUMN serial BIGSERIAL PRIMARY KEY; \
-         ALTER TABLE outbox DROP CONSTRAINT outbox_tenant_id_operation_id_kind_key CASCADE; \
+         DROP INDEX outbox_tenant_id_operation_id_kind_key; \
          CREATE FUNCTION take_long() RETURNS TRIGGER LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(0.02); RETURN NEW; END $$; \
          CREATE TRIGGER take_long BEFORE INSERT ON claims FOR EACH ROW EXECUTE FUNCTION take_long()",
     );
