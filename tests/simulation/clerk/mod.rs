@@ -172,7 +172,11 @@ fn rank(code: IssueCode) -> u8 {
         C::ShipmentMissing => 0,
         C::ChangeRejected | C::RefundDeleted | C::RefundNotSent | C::PaymentMismatch => 1,
         code if code.is_question() => 2,
-        C::CancelRejected | C::RefundedButShipped | C::GoodsStopped | C::PaymentDue => 3,
+        C::CancelRejected
+        | C::RefundedButShipped
+        | C::GoodsStopped
+        | C::PaymentDue
+        | C::PaymentReversed => 3,
         C::TaxDiffers => 5,
         _ => 4,
     }
