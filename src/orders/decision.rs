@@ -60,6 +60,7 @@ impl OrderDecision {
         }
         check_repayment(issues, event, after);
         duplicate_payment::on_event(issues, event, before);
+        money_issues::end_payout_by_hand(issues, event, before);
         money_issues::on_event(issues, event, after);
         review(issues, after, erp);
     }

@@ -357,6 +357,22 @@ pub(super) fn payout_by_hand(
     Some(issue)
 }
 
+/// Ends the issues of [`payout_by_hand`] about a refund that this event deletes. The deletion undoes
+/// whatever the ERP has booked for that refund, so no payout is left to correct.
+pub(super) fn end_payout_by_hand(issues: &mut IssueList, event: &LedgerEvent, before: &Ledger) {
+    let LedgerEvent::RefundDeleted(refund_id) = event else {
+        return;
+    };
+    let Some(deleted) = before.refund(refund_id) else {
+        return;
+    };
+
+    issues.end(|issue| {
+        let mut changes = issue.params.changes.iter();
+        changes.any(|change| change.field == ChangedField::Payout && change.line == deleted.name())
+    });
+}
+
 /// Whether `cause` is the issue of a stopped payout, and net paid differs by more than that.
 ///
 /// A payout of 30 is stopped, so the ERP has 30 too much. If it has 130 too much, the other 100 are

@@ -991,3 +991,22 @@ fn a_refund_that_was_not_sent_hides_no_wrong_tax_while_the_net_sale_agrees() {
         assert_properties_hold(Setup { ordered, ..setup }, &steps);
     }
 }
+
+#[test]
+fn nobody_is_asked_to_correct_the_payout_of_a_deleted_refund() {
+    let setup = Setup {
+        ordered: [2, 2],
+        erp: Erp::FollowsDesiredState,
+        prefers_shop: true,
+        invoice: Some(InvoiceWhen::Shipped),
+        pays_out: false,
+        ..BY_CARD
+    };
+    let events = [
+        Event::Chargeback(EVERYTHING, Dispute::OnHold),
+        Event::RefundByHand(EVERYTHING, ManualReturn::NotAtAll),
+        Event::Answer,
+        DeleteRefund,
+    ];
+    assert_properties_hold(setup, &events.map(Step::plain));
+}
