@@ -1010,3 +1010,19 @@ fn nobody_is_asked_to_correct_the_payout_of_a_deleted_refund() {
     ];
     assert_properties_hold(setup, &events.map(Step::plain));
 }
+
+#[test]
+fn the_refund_of_a_cancelled_order_is_owed_although_staff_confirm_its_sale_again() {
+    let setup = Setup {
+        ordered: [2, 1],
+        books_payments: false,
+        ..BY_CARD
+    };
+    let events = [
+        Event::Chargeback(10, Dispute::Recorded),
+        CancelInErp,
+        Event::RefundByHand(3, ManualReturn::NotAtAll),
+        Event::EditInErp(ErpEdit::Confirm),
+    ];
+    assert_properties_hold(setup, &events.map(Step::plain));
+}

@@ -368,8 +368,10 @@ fn returns_charged_back_money(facts: &Facts, open: &[Issue]) -> bool {
         return false;
     }
 
+    // An order that either system has cancelled may end up costing nothing.
     let has_sale = facts.sale.as_ref().is_some_and(|sale| !sale.is_cancelled);
-    let lowest_price = if has_sale { shop.rest().max(0) } else { 0 };
+    let stands = has_sale && shop.status != Status::Cancelled;
+    let lowest_price = if stands { shop.rest().max(0) } else { 0 };
     let most = shop.to_return().max(shop.cash - lowest_price);
 
     let questions = open
