@@ -190,7 +190,7 @@ def long_polls(postgres):
         ).split()
         yield state("before")
         with ThreadPoolExecutor() as beside:
-            polls = beside.submit(wrk, service, POLLS, 30, "read", *paths, header="Prefer: wait=20")
+            polls = beside.submit(wrk, service, POLLS, 30, "poll", *paths, header="Prefer: wait=20")
             time.sleep(15)
             yield state(f"{POLLS:,} long polls")
             polls.result()

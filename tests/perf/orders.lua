@@ -3,6 +3,7 @@
 --   trickle FIRST PAUSE   the same, but each connection pauses for PAUSE milliseconds before each order
 --   replay FIRST LAST     these orders again
 --   read PATH...          these paths in turn
+--   poll PATH...          the same, each after a random pause
 -- At the end it prints: requests, unexpected responses, microseconds of the run, and of the latencies the median and the 99th percentile.
 
 local ORDER = [[{"channel":"web","externalOrderId":"NUMBER","customerId":"cus_NUMBER","currency":"EUR",
@@ -46,6 +47,12 @@ function requests.read(...)
         sent = sent + 1
         return wrk.format("GET", paths[sent % #paths + 1])
     end
+end
+
+-- A tenant gets 429 above 256 requests that arrive at once, so the polls begin over ten seconds.
+function requests.poll(...)
+    function delay() return math.random(10000) end
+    return requests.read(...)
 end
 
 function init(arguments)
