@@ -309,7 +309,8 @@ impl Advice {
             "A chargeback, or a payment that never came",
             "record the reversal here",
         );
-        const CORRECT_BOOKING: &str = "move no money, and cancel or reverse that booking; if only \
+        const CORRECT_BOOKING: &str = "move no money, and cancel or reverse that booking, or else \
+                                       its journal entry, because a draft can stay matched; if only \
                                        its amount was wrong, enter it again with the same memo";
         const WRONG_PAYMENT: (&str, &str) = (
             "No, a payment is booked twice, too high or by mistake",
