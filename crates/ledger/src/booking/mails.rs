@@ -22,7 +22,7 @@ use crate::tolerance;
 /// a carrier's remittance is usually booked.
 const DAYS_TO_BOOK_PAYMENT: i64 = 14;
 
-/// The posted documents that the service is to send, and that the customer does not have, oldest
+/// The posted documents that the service is to send, and that the customer does not have, invoices
 /// first. Each is the id of a document to send now, or the reason why it is left to staff. A
 /// document that only waits for the booking of a payment is not listed.
 pub(super) fn missing(
@@ -42,8 +42,11 @@ pub(super) fn missing(
     // A credit note means nothing to a customer who has no invoice.
     let awaits_invoice = invoices().next().is_some() && invoices().all(is_withheld);
 
+    // The credit note of a refund before shipping is older than the invoice that it lowers.
+    let credit_notes = posted().filter(|one| one.kind != DocumentKind::Invoice);
+
     let mut missing = Vec::new();
-    for document in posted() {
+    for document in invoices().chain(credit_notes) {
         let number = document.number.clone().unwrap_or_default();
 
         match document.mail {

@@ -174,6 +174,7 @@ fn a_mail_asks_only_for_money_that_the_customer_has_to_pay() {
 
         // A credit note follows its invoice.
         (REFUNDED, "invoice 100 mail=70, credit 30 mail=unsent", ""),
+        (REFUNDED, "credit 30 mail=unsent, invoice 100 mail=unsent", "send invoice 100, send credit 30"),
         ("pay 100, ship 8, refund 100", "invoice 100 mail=0, credit 100 mail=unsent", "I1 is credited"),
         ("pay 100, ship 8, refund 100", "invoice 100 mail=sent, credit 100 mail=unsent", "send credit 100"),
 
