@@ -309,9 +309,9 @@ impl Advice {
             "A chargeback, or a payment that never came",
             "record the reversal here",
         );
-        const CORRECT_BOOKING: &str = "move no money, and cancel or reverse that booking, or else \
-                                       its journal entry, because a draft can stay matched; if only \
-                                       its amount was wrong, enter it again with the same memo";
+        const CORRECT_BOOKING: &str = "move no money, and cancel or reverse that booking's journal \
+                                       entry; if only its amount was wrong, enter it again with the \
+                                       same memo";
         const WRONG_PAYMENT: (&str, &str) = (
             "No, a payment is booked twice, too high or by mistake",
             CORRECT_BOOKING,
