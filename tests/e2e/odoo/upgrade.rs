@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::german::TAX_EU;
+use super::german::{TAX_7, TAX_EU, TAX_EXPORT};
 use super::ordinary::order::{Course, DAYS, Order, Purchase};
 use super::shop::{self, Shop};
 use super::variable::variable;
@@ -178,11 +178,14 @@ impl Installation {
         self.run_words(binary, &["migrate"]);
         self.run(binary, "key add --client shop --scopes orders:read", &[]);
 
+        shop.tenant
+            .create_taxed_product("SHIPPING-7", "service", TAX_7);
         let erp_set = format!(
-            "{} {} {}",
+            "{} {} {} {} --shipping-sku=7=SHIPPING-7",
             shop.tenant.erp_set(),
             shop.bookkeeping_options(),
             shop.tax_option("EU:0", TAX_EU),
+            shop.tax_option("EXPORT:0", TAX_EXPORT),
         );
         self.run_words(binary, &erp_set.split(' ').collect::<Vec<_>>());
 
@@ -192,7 +195,12 @@ impl Installation {
             shop.url(),
             shop::KEY.0,
         );
-        let address = self.run(binary, &shop_set, &["--settings", shop::SETTINGS]);
+
+        // Without this setting, each manual refund of a card payment would be a question.
+        let mut settings: Value = serde_json::from_str(shop::SETTINGS).expect("they are JSON");
+        settings["manualRefunds"] = "dashboard".into();
+
+        let address = self.run(binary, &shop_set, &["--settings", &settings.to_string()]);
         let path = address.find("/v1/shops/").expect("it is an address");
         address[path..].trim_end().to_owned()
     }
