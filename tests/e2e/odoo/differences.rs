@@ -4,6 +4,7 @@
 use serde_json::{Value, json};
 
 use super::shop::{Article, BOOK, MUG, Shop};
+use support::wait::caches_expire;
 use support::woocommerce::CHANNEL;
 use support::world::{TENANT, World, on_postgres};
 
@@ -36,16 +37,19 @@ impl Shop<'_> {
         self.settle().await;
     }
 
+    /// Gives the shop's key these scopes, and waits until the inbox has forgotten the old ones.
+    async fn grant(&self, scopes: &str) {
+        self.world.database().execute(&format!(
+            "UPDATE api_keys SET scopes = '{scopes}' WHERE client_id = '{CHANNEL}'"
+        ));
+        caches_expire().await;
+    }
+
     /// The shop refunds a mug while its key may not send refunds. An operator then chooses Done.
     async fn book_refund_of_mug_by_hand(&mut self) {
-        let grant = |scopes: &str| {
-            format!("UPDATE api_keys SET scopes = '{scopes}' WHERE client_id = '{CHANNEL}'")
-        };
-        let database = self.world.database();
-
-        database.execute(&grant("orders:write"));
+        self.grant("orders:write").await;
         self.refund("12.90", &[(MUG, 1)]).await;
-        database.execute(&grant("orders:write,payments:write"));
+        self.grant("orders:write,payments:write").await;
 
         let query = "SELECT issue_id FROM issues WHERE state = 'open' AND code = 'refund_not_sent'";
         let issues = self.world.rows(query);
