@@ -100,8 +100,9 @@ test-erp: ## run the end-to-end tests against Tryton (set up in target/; needs P
 	@sh tests/tools/need-tryton.sh
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test e2e -- tryton::
 
-test-odoo: ## run the end-to-end tests against Odoo 19 (set up in target/; needs Python 3.11; option: PACKAGE), or a running Odoo (ODOO_ADDRESS, ODOO_TEMPLATE)
+test-odoo: ## run the end-to-end tests against Odoo 19 (set up in target/; installs wkhtmltopdf; needs Python 3.11; option: PACKAGE), or a running Odoo (ODOO_ADDRESS, ODOO_TEMPLATE)
 	@sh tests/tools/need-postgres.sh
+	@sh tests/tools/need-wkhtmltopdf.sh
 	@[ -n "$(ODOO_ADDRESS)" ] || sh tests/tools/need-odoo.sh $(PACKAGE)
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test e2e -- odoo::
 
