@@ -3,17 +3,9 @@
 # cargo-deb is built once, into the target directory. dpkg-shlibdeps comes by apt-get where that may install.
 
 set -eu
+. "$(dirname "$0")/apt.sh"
 
 tools=${CARGO_TARGET_DIR:-target}/tools
-
-# Runs a command as root; fails without passwordless sudo.
-as_root() {
-    if [ "$(id -u)" = 0 ]; then
-        "$@"
-    else
-        sudo -n "$@"
-    fi
-}
 
 if ! command -v dpkg-shlibdeps >/dev/null 2>&1; then
     if ! { as_root apt-get update -q && as_root apt-get install -q -y --no-install-recommends dpkg-dev; } >&2; then

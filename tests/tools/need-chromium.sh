@@ -5,24 +5,14 @@
 # and fails. It never skips.
 
 set -eu
-
-# Runs a command as root; fails without passwordless sudo.
-as_root() {
-    if [ "$(id -u)" = 0 ]; then
-        "$@"
-    else
-        sudo -n "$@"
-    fi
-}
+. "$(dirname "$0")/apt.sh"
 
 found() {
     command -v chromedriver >/dev/null 2>&1
 }
 
-if ! found && command -v apt-get >/dev/null 2>&1 && as_root true 2>/dev/null; then
-    echo "Installing chromium and chromium-driver by apt-get, for the tests of the desk." >&2
-    as_root apt-get update -q
-    as_root env DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends chromium chromium-driver
+if ! found; then
+    try_to_install "the tests of the desk" chromium chromium-driver
 fi
 
 if ! found; then

@@ -6,14 +6,7 @@
 # install.
 
 set -eu
-
-as_root() {
-    if [ "$(id -u)" = 0 ]; then
-        "$@"
-    else
-        sudo -n "$@"
-    fi
-}
+. "$(dirname "$0")/apt.sh"
 
 missing() {
     command -v python3 >/dev/null 2>&1 || echo python3
@@ -22,11 +15,9 @@ missing() {
 }
 
 packages=$(missing)
-if [ -n "$packages" ] && command -v apt-get >/dev/null 2>&1 && as_root true 2>/dev/null; then
-    echo "Installing" $packages "by apt-get, for the clients." >&2
-    as_root apt-get update -q
+if [ -n "$packages" ]; then
     # shellcheck disable=SC2086 # each package is a word
-    as_root env DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends $packages
+    try_to_install "the clients" $packages
 fi
 packages=$(missing)
 if [ -n "$packages" ]; then

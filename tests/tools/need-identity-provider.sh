@@ -5,21 +5,12 @@
 # password). Elsewhere it says what to install, and fails. It never skips.
 
 set -eu
+. "$(dirname "$0")/apt.sh"
 
 home=${CARGO_TARGET_DIR:-target}/identity-provider
 
-as_root() {
-    if [ "$(id -u)" = 0 ]; then
-        "$@"
-    else
-        sudo -n "$@"
-    fi
-}
-
-if ! command -v npm >/dev/null 2>&1 && command -v apt-get >/dev/null 2>&1 && as_root true 2>/dev/null; then
-    echo "Installing nodejs and npm by apt-get, for the identity provider." >&2
-    as_root apt-get update -q >&2
-    as_root env DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends nodejs npm >&2
+if ! command -v npm >/dev/null 2>&1; then
+    try_to_install "the identity provider" nodejs npm
 fi
 if ! command -v npm >/dev/null 2>&1 || ! node -e 'process.exit(Number(parseInt(process.versions.node) < 20))'; then
     echo "The identity provider needs Node.js 20 or later with npm. Install them, and run it again." >&2

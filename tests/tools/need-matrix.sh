@@ -6,15 +6,7 @@
 # and fails. It never skips.
 
 set -eu
-
-# Runs a command as root; fails without passwordless sudo.
-as_root() {
-    if [ "$(id -u)" = 0 ]; then
-        "$@"
-    else
-        sudo -n "$@"
-    fi
-}
+. "$(dirname "$0")/apt.sh"
 
 found() {
     for program in pgbouncer pgloader sqlite3 psql curl openssl ps; do
@@ -22,12 +14,8 @@ found() {
     done
 }
 
-if ! found && command -v apt-get >/dev/null 2>&1 && as_root true 2>/dev/null; then
-    echo "Installing PgBouncer, pgloader and a few tools by apt-get, for the full run of the tests." >&2
-    as_root apt-get update -q
-    # The tests start their own PgBouncer. In a container, run level 1 keeps the installation from starting another one.
-    as_root env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -q -y --no-install-recommends \
-        pgbouncer pgloader sqlite3 postgresql-client curl openssl procps
+if ! found; then
+    try_to_install "the full run of the tests" pgbouncer pgloader sqlite3 postgresql-client curl openssl procps
 fi
 
 if ! found; then

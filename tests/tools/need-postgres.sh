@@ -5,6 +5,7 @@
 # Elsewhere it says what to install, and fails.
 
 set -eu
+. "$(dirname "$0")/apt.sh"
 
 # The places where tests/support/src/cluster.rs looks. A `postgres` of its own means that initdb lies beside it.
 found() {
@@ -17,28 +18,13 @@ found() {
     command -v initdb >/dev/null 2>&1 && command -v pg_ctl >/dev/null 2>&1 && command -v postgres >/dev/null 2>&1
 }
 
-# Runs a command as root; fails without passwordless sudo.
-as_root() {
-    if [ "$(id -u)" = 0 ]; then
-        "$@"
-    else
-        sudo -n "$@"
-    fi
-}
-
 if found; then
     exit 0
 fi
 
-if command -v apt-get >/dev/null 2>&1 && as_root true 2>/dev/null; then
-    echo "PostgreSQL is not installed; installing it by apt-get, for the tests." >&2
-    as_root apt-get update -q
-    # The tests start their own. In a container, run level 1 keeps the installation from starting others.
-    as_root env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -q -y --no-install-recommends postgresql
-    if found; then
-        exit 0
-    fi
-    echo "apt-get installed it, but its programs were not found." >&2
+try_to_install "the tests" postgresql
+if found; then
+    exit 0
 fi
 
 cat >&2 <<'ADVICE'

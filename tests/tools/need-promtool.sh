@@ -5,6 +5,7 @@
 # Elsewhere it says what to install, and fails.
 
 set -eu
+. "$(dirname "$0")/apt.sh"
 
 directory=${CARGO_TARGET_DIR:-target}/tools/prometheus
 
@@ -14,15 +15,6 @@ for promtool in "$(command -v promtool || true)" "$directory/usr/bin/promtool"; 
         exit 0
     fi
 done
-
-# Runs a command as root; fails without passwordless sudo.
-as_root() {
-    if [ "$(id -u)" = 0 ]; then
-        "$@"
-    else
-        sudo -n "$@"
-    fi
-}
 
 if command -v apt-get >/dev/null 2>&1; then
     echo "Fetching promtool by apt-get, once, for the alerts." >&2

@@ -6,19 +6,11 @@
 # without a password). Elsewhere it says what to install, and fails. It never skips.
 
 set -eu
+. "$(dirname "$0")/apt.sh"
 
 here=$(cd "$(dirname "$0")" && pwd)
 mkdir -p "${CARGO_TARGET_DIR:-target}"
 home=$(cd "${CARGO_TARGET_DIR:-target}" && pwd)/tryton
-
-# How to run a command as root, or nothing of use.
-as_root() {
-    if [ "$(id -u)" = 0 ]; then
-        "$@"
-    else
-        sudo -n "$@"
-    fi
-}
 
 # Debian has Python without the part of venv that brings pip.
 found() {
@@ -29,13 +21,9 @@ need_python() {
     if found; then
         return 0
     fi
-    if command -v apt-get >/dev/null 2>&1 && as_root true 2>/dev/null; then
-        echo "Python's module venv is not installed; installing it by apt-get, for the tests." >&2
-        as_root apt-get update -q >&2
-        as_root env DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends python3-venv >&2
-        if found; then
-            return 0
-        fi
+    try_to_install "the tests" python3-venv
+    if found; then
+        return 0
     fi
     cat >&2 <<'ADVICE'
 The tests against a real ERP need Python 3.11 or newer with its module venv.
