@@ -71,6 +71,9 @@ pub enum EraseError {
         .0.join("', '")
     )]
     SeveralChannels(Vec<String>),
+    /// An erasure by age is limited to a channel in which the tenant has never had an order.
+    #[error("nothing was erased, because the tenant has no orders in the channel '{0}'")]
+    UnknownChannel(String),
     /// The date of an erasure by age is after this one, which is the latest allowed.
     #[error(
         "nothing was erased, because --before must be at least {days} days ago; use {0} or an earlier date",

@@ -8,7 +8,7 @@ use crate::db::schema::orders;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::{OrderId, TenantId};
 use crate::on_db;
-use crate::orders::rows::order::{Fulfilment, OrderRow};
+use crate::orders::rows::order::{Fulfilment, OrderRow, channels};
 use crate::orders::stored_ledger;
 use crate::outbox::State;
 
@@ -46,11 +46,18 @@ impl OldOrders<'_> {
     /// The ids of the old orders that are not erased yet, oldest first.
     ///
     /// # Errors
-    /// [`EraseError::TooRecent`], by the database's clock.
+    /// [`EraseError::TooRecent`], by the database's clock, or [`EraseError::UnknownChannel`].
     pub fn ids(&self, db: &mut Db) -> Result<Vec<OrderId>, EraseError> {
         let latest = db.now()?.date() - Days::new(MIN_AGE_DAYS);
         if self.before > latest {
             return Err(EraseError::TooRecent(latest));
+        }
+
+        // With a mistyped channel, a scheduled erasure would succeed without ever erasing anything.
+        if let Some(channel) = self.channel
+            && channels::last_order(db, self.tenant_id, channel)?.is_none()
+        {
+            return Err(EraseError::UnknownChannel(channel.to_owned()));
         }
 
         let ids = on_db!(db, |conn| {

@@ -30,7 +30,7 @@ impl<'a> ErasureByAge<'a> {
     /// so far and their total, and `on_found` gets each order that can be erased.
     ///
     /// # Errors
-    /// [`EraseError::TooRecent`], or a database error.
+    /// [`EraseError::TooRecent`], [`EraseError::UnknownChannel`] or a database error.
     pub fn find(
         db: &mut Db,
         selection: OldOrders<'a>,

@@ -3,6 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use chrono::{Days, NaiveDate};
+use insta::assert_snapshot;
 use order_service::db::Db;
 use order_service::orders::erase::by_age::{OldOrders, SkipReason};
 use order_service_server::erasure::ErasureByAge;
@@ -170,6 +171,26 @@ async fn old_orders_lose_everything_personal_but_only_in_their_tenant_and_channe
     erased(&erase(world.database(), &all), 1);
     assert_eq!(erased_orders(&world), ["web/1", "woocommerce/sk/2"]);
     assert_nothing_has_the_name(&world);
+}
+
+#[db_test]
+async fn a_mistyped_channel_is_an_error_but_an_erased_one_is_not(world: World) {
+    let anna = anna(&world);
+    connect_to_none(&world, TENANT);
+    place(&anna, &order_of_zuzana(1)).await;
+    make_all_old(&world);
+    let erase_in = |channel| {
+        let all = ["--before", BEFORE, "--yes", "--include-unfinished"];
+        erase(
+            world.database(),
+            &[&all[..], &["--channel", channel]].concat(),
+        )
+    };
+
+    assert_snapshot!(rejected(&erase_in("wbe")), @"order-service: nothing was erased, because the tenant has no orders in the channel 'wbe'");
+
+    erased(&erase_in("web"), 1);
+    erased(&erase_in("web"), 0);
 }
 
 #[db_test(either)]
