@@ -217,6 +217,7 @@ fn issue_of_setting(setting: &MissingSetting) -> Issue {
 
 #[cfg(test)]
 mod tests {
+    use insta::assert_snapshot;
     use ledger::comparison::{ComparisonContext, compare};
     use ledger::sale::{
         DocumentDetails, DocumentOrigin, DocumentStatus, ErpId, Sale, SaleBooks, SaleDocument,
@@ -305,29 +306,17 @@ mod tests {
     #[test]
     fn a_refund_of_only_the_tax_has_one_issue_until_its_advice_is_followed() {
         use DocumentStatus::{Cancelled, Draft, Posted};
-        const GOAL: &str = "so that invoices less credit notes come to 108.96 EUR with no tax.";
         let invoice = (13075, 2179, Posted);
 
-        for (documents, step) in [
-            (
-                vec![invoice, (-2179, 363, Draft)],
-                "Yes: cancel the refund's draft credit note, then reverse the invoice in full",
-            ),
-            (
-                vec![invoice, (-2179, 363, Cancelled)],
-                "Yes: reverse the invoice in full",
-            ),
-            (
-                vec![invoice, (-13075, 2179, Posted), (13075, 2179, Draft)],
-                "Yes: correct the taxes on the draft invoice",
-            ),
-        ] {
-            let texts = texts(&documents);
+        let only_text = |documents: &[_]| {
+            let mut texts = texts(documents);
             assert_eq!(texts.len(), 1, "{texts:?}");
-            for part in ["but its lines imply 3.63 EUR of tax at 20 %.", step, GOAL] {
-                assert!(texts[0].contains(part), "{part}: {texts:?}");
-            }
-        }
+            texts.remove(0)
+        };
+
+        assert_snapshot!(only_text(&[invoice, (-2179, 363, Draft)]), @"The shop reports that a refund of 21.79 EUR includes 21.79 EUR of tax at 20 %, but its lines imply 3.63 EUR of tax at 20 %. The tax at 20 % is 0.00 EUR in the shop and 18.16 EUR in the ERP. Is the shop's tax right? Yes: cancel the refund's draft credit note, then reverse the invoice in full and reissue it with the correct taxes, so that invoices less credit notes come to 108.96 EUR with no tax. No: accept the difference and post the credit note yourself.");
+        assert_snapshot!(only_text(&[invoice, (-2179, 363, Cancelled)]), @"The order total after credits is 108.96 EUR in the shop and 130.75 EUR in the ERP. The shop reports that a refund of 21.79 EUR includes 21.79 EUR of tax at 20 %, but its lines imply 3.63 EUR of tax at 20 %. The tax at 20 % is 0.00 EUR in the shop and 21.79 EUR in the ERP. Is the shop's tax right? Yes: reverse the invoice in full and reissue it with the correct taxes, so that invoices less credit notes come to 108.96 EUR with no tax. No: accept the difference.");
+        assert_snapshot!(only_text(&[invoice, (-13075, 2179, Posted), (13075, 2179, Draft)]), @"The order total after credits is 108.96 EUR in the shop and 130.75 EUR in the ERP. The shop reports that a refund of 21.79 EUR includes 21.79 EUR of tax at 20 %, but its lines imply 3.63 EUR of tax at 20 %. The tax at 20 % is 0.00 EUR in the shop and 21.79 EUR in the ERP. Is the shop's tax right? Yes: correct the taxes on the draft invoice, so that invoices less credit notes come to 108.96 EUR with no tax. No: accept the difference.");
 
         let corrected = [invoice, (-13075, 2179, Posted), (10896, 0, Posted)];
         assert_eq!(texts(&corrected), [""; 0]);

@@ -1,6 +1,8 @@
 //! The advice of each difference, as tables: an order's events, the ERP's documents, and the step
 //! that an operator reads.
 
+use std::collections::BTreeSet;
+
 use connector::erp::Capabilities;
 use insta::assert_snapshot;
 use ledger::booking::{Booking, Flaw, MissingSetting, Obstacle};
@@ -375,14 +377,13 @@ fn a_declined_cancellation_says_which_invoice_to_reverse_unless_a_refund_will() 
 
 #[test]
 fn an_unpaid_order_that_has_come_back_can_be_cancelled() {
-    for (events, is_offered) in [
-        ("ship 3, return 3", true),
-        ("ship 3, return 1", false),
-        ("pay 30, ship 3, return 3", false),
-    ] {
-        let first = issues_after(events)[0].offered_choices().remove(0);
-        assert_eq!(first.step.starts_with("cancel"), is_offered, "{events}");
-    }
+    let first_step = |events| issues_after(events)[0].offered_choices().remove(0).step;
+
+    assert_snapshot!(first_step("ship 3, return 3"), @"cancel the order in the shop");
+
+    // An order that is only partly back, or paid, isn't offered a cancellation.
+    assert_snapshot!(first_step("ship 3, return 1"), @"refund those goods in the shop, including their quantities");
+    assert_snapshot!(first_step("pay 30, ship 3, return 3"), @"refund those goods in the shop, including their quantities");
 }
 
 /// The issues that the bookkeeping leaves to staff.
@@ -550,23 +551,38 @@ fn no_advice_books_money_that_has_not_moved() {
 
 #[test]
 fn a_step_that_the_service_can_take_has_its_form() {
-    let fixed = IssueCode::ALL.iter().map(|code| Issue::new(*code));
+    let mut issues = computed_issues();
+    issues.extend(IssueCode::ALL.iter().map(|code| Issue::new(*code)));
 
-    for issue in computed_issues().into_iter().chain(fixed) {
-        let text = issue.main_text();
-
-        for (step, form) in [
-            ("record the reversal here", OrderForm::Reversal),
-            ("withdraw the payment here", OrderForm::Withdrawal),
-            ("as a further payment", OrderForm::FurtherPayment),
-            ("returned outside the shop", OrderForm::ReturnedMoney),
-            ("cancel the order.", OrderForm::Cancellation),
-            ("cancel the order here", OrderForm::Cancellation),
-        ] {
-            let has_form = issue.offered_forms().contains(&form);
-            assert!(has_form || !text.contains(step), "{form:?}: {text}");
+    let mut lines = Vec::new();
+    for (step, form) in [
+        ("record the reversal here", OrderForm::Reversal),
+        ("withdraw the payment here", OrderForm::Withdrawal),
+        ("as a further payment", OrderForm::FurtherPayment),
+        ("returned outside the shop", OrderForm::ReturnedMoney),
+        ("cancel the order.", OrderForm::Cancellation),
+        ("cancel the order here", OrderForm::Cancellation),
+    ] {
+        let mut codes = BTreeSet::new();
+        for issue in &issues {
+            let text = issue.main_text();
+            if text.contains(step) {
+                assert!(issue.offered_forms().contains(&form), "{form:?}: {text}");
+                codes.insert(issue.code.to_string());
+            }
         }
+        lines.push(format!("{step} => [{}]", Vec::from_iter(codes).join(", ")));
     }
+
+    // If a reworded issue drops out of this list, add its new phrase above.
+    assert_snapshot!(lines.join("\n"), @"
+    record the reversal here => [goods_stopped, paid_not_refunded, payment_differs, payment_in_doubt]
+    withdraw the payment here => [goods_stopped, paid_not_refunded]
+    as a further payment => [payment_differs]
+    returned outside the shop => [net_sale_differs]
+    cancel the order. => [cancelled_in_erp, goods_stopped, payment_reversed]
+    cancel the order here => [order_deleted, refunded_except_gift_card]
+    ");
 }
 
 /// The open issues that follow from the ledger alone.
@@ -645,11 +661,7 @@ fn a_return_asks_what_the_customer_gets_because_it_may_be_an_exchange() {
     };
 
     assert_eq!(issue.code, IssueCode::GoodsReturned);
-    assert!(
-        issue
-            .text()
-            .contains("Other goods in exchange: don't issue a refund")
-    );
+    assert_snapshot!(issue.text(), @"The ERP has received return R1, but those goods haven't been refunded or replaced. What should the customer get for those goods? The money: refund those goods in the shop, including their quantities. The same goods again: ship them from the ERP, on the same sales order line. Other goods in exchange: don't issue a refund, but add the other goods to the sales order as a free line and then accept the difference.");
 }
 
 #[test]

@@ -149,40 +149,29 @@ fn total_difference(row: &OrderRow, listed: &Listed) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use insta::assert_snapshot;
+
     use super::*;
 
     #[test]
     fn absent_order_is_missing_only_if_expected_in_the_erp() {
         let delivered = ExportState::Delivered("msg_1".into());
+        let missing = |status, export| match absent(status, export) {
+            Comparison::Missing(description) => description,
+            other => panic!("{other:?}"),
+        };
 
-        for (status, export, rest) in [
-            (Status::Confirmed, &delivered, Some("")),
-            (
-                Status::Confirmed,
-                &ExportState::Pending,
-                Some("; its export is pending"),
-            ),
-            (
-                Status::Accepted,
-                &ExportState::NotRepeatable,
-                Some("; there is no export to repeat"),
-            ),
-            (
-                Status::Cancelling,
-                &delivered,
-                Some("; it is being cancelled"),
-            ),
-            (Status::Cancelled, &delivered, None),
-            (Status::Rejected, &ExportState::NotRepeatable, None),
+        assert_snapshot!(missing(Status::Confirmed, &delivered), @"confirmed here, but missing from the ERP");
+        assert_snapshot!(missing(Status::Confirmed, &ExportState::Pending), @"confirmed here, but missing from the ERP; its export is pending");
+        assert_snapshot!(missing(Status::Accepted, &ExportState::NotRepeatable), @"accepted here, but missing from the ERP; there is no export to repeat");
+        assert_snapshot!(missing(Status::Cancelling, &delivered), @"cancelling here, but missing from the ERP; it is being cancelled");
+
+        for (status, export) in [
+            (Status::Cancelled, &delivered),
+            (Status::Rejected, &ExportState::NotRepeatable),
         ] {
-            let description = match absent(status, export) {
-                Comparison::Equal => None,
-                Comparison::Missing(description) => Some(description),
-                other => panic!("{other:?}"),
-            };
-            let expected =
-                rest.map(|rest| format!("{status} here, but missing from the ERP{rest}"));
-            assert_eq!(description, expected);
+            let comparison = absent(status, export);
+            assert!(matches!(comparison, Comparison::Equal), "{comparison:?}");
         }
     }
 }
