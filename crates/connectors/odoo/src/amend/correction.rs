@@ -265,7 +265,9 @@ fn take_back(invoiced: &mut [InvoicedPieces<'_>], credit: &DocumentRow, mut qty:
 
 #[cfg(test)]
 mod tests {
-    use super::super::story::check;
+    use insta::assert_snapshot;
+
+    use super::super::story::{check, credit_notes, outcome};
 
     #[test]
     fn pieces_that_an_edit_removes_from_a_posted_invoice_are_reversed() {
@@ -329,10 +331,8 @@ mod tests {
 
     #[test]
     fn what_no_credit_note_can_correct_is_reported() {
-        check(
-            "draft invoice 3 at 10; was 3 at 10; order 3 at 8 => the draft invoice has the old price of 'Mug'; delete the draft and create a new one
-             invoice 1 at -5; was 1 at -5; order 1 at -8      => a discount has changed since the order was invoiced; reverse the invoice and create a new one
-             invoice 1 at -5; was 1 at -5; order 0 at -5      => nothing",
-        );
+        assert_snapshot!(outcome("draft invoice 3 at 10; was 3 at 10; order 3 at 8", credit_notes), @"the draft invoice has the old price of 'Mug'; delete the draft and create a new one");
+        assert_snapshot!(outcome("invoice 1 at -5; was 1 at -5; order 1 at -8", credit_notes), @"a discount has changed since the order was invoiced; reverse the invoice and create a new one");
+        check("invoice 1 at -5; was 1 at -5; order 0 at -5 => nothing");
     }
 }

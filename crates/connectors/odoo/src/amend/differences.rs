@@ -79,24 +79,21 @@ fn lost_shipment_without_lines(goal: &Goal<'_>, sale: &CurrentSale) -> Option<St
 
 #[cfg(test)]
 mod tests {
-    use super::super::story::check_goods;
+    use insta::assert_snapshot;
+
+    use super::super::story::{check_goods, goods, outcome};
 
     #[test]
     fn an_amendment_leaves_a_line_alone_whose_shipment_odoo_has_lost() {
-        check_goods(
-            "recorded 3                             => 3 of 'Mug' have already shipped, but the ERP shows only 0 as shipped; do not ship those goods again
-             recorded 3; shipped 1                  => 3 of 'Mug' have already shipped, but the ERP shows only 1 as shipped; do not ship those goods again
-             recorded 2; order 5 at 10; was 3 at 10; sale 3 at 10 => 2 of 'Mug' have already shipped, but the ERP shows only 0 as shipped; do not ship those goods again
-             recorded 0                             => line 3; the goods in OUT/1 have already shipped, but the ERP shows nothing as shipped; do not ship those goods again",
-        );
+        assert_snapshot!(outcome("recorded 3", goods), @"3 of 'Mug' have already shipped, but the ERP shows only 0 as shipped; do not ship those goods again");
+        assert_snapshot!(outcome("recorded 3; shipped 1", goods), @"3 of 'Mug' have already shipped, but the ERP shows only 1 as shipped; do not ship those goods again");
+        assert_snapshot!(outcome("recorded 2; order 5 at 10; was 3 at 10; sale 3 at 10", goods), @"2 of 'Mug' have already shipped, but the ERP shows only 0 as shipped; do not ship those goods again");
+        assert_snapshot!(outcome("recorded 0", goods), @"line 3; the goods in OUT/1 have already shipped, but the ERP shows nothing as shipped; do not ship those goods again");
     }
 
     #[test]
     fn a_refund_deducts_its_goods_and_repeats_the_warning_of_a_lost_shipment() {
-        check_goods(
-            "recorded 2; refund A 10 for 1; sale 2 at 10; send A => line 2; 2 of 'Mug' have \
-             already shipped, but the ERP shows only 0 as shipped; do not ship those goods again",
-        );
+        assert_snapshot!(outcome("recorded 2; refund A 10 for 1; sale 2 at 10; send A", goods), @"line 2; 2 of 'Mug' have already shipped, but the ERP shows only 0 as shipped; do not ship those goods again");
     }
 
     #[test]
@@ -111,10 +108,8 @@ mod tests {
 
     #[test]
     fn goods_that_differ_are_named() {
-        check_goods(
-            "sale 2 at 10                                        => the sales order has 2 of 'Mug', but the order has 3
-             shipped 3; was 3 at 10; order 2 at 10; sale 3 at 10 => line 3; the customer has received 3 of 'Mug', but the order now has 2
-             was 3 at 10; order 2 at 10; sale 3 at 10            => line 2; the open delivery has 3 of 'Mug', but only 2 should ship; reduce the quantity by hand",
-        );
+        assert_snapshot!(outcome("sale 2 at 10", goods), @"the sales order has 2 of 'Mug', but the order has 3");
+        assert_snapshot!(outcome("shipped 3; was 3 at 10; order 2 at 10; sale 3 at 10", goods), @"line 3; the customer has received 3 of 'Mug', but the order now has 2");
+        assert_snapshot!(outcome("was 3 at 10; order 2 at 10; sale 3 at 10", goods), @"line 2; the open delivery has 3 of 'Mug', but only 2 should ship; reduce the quantity by hand");
     }
 }

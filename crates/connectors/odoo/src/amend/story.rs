@@ -58,24 +58,38 @@ pub(super) type Decision = for<'a> fn(&'a Goal<'a>, &'a CurrentSale, &'a [Positi
 
 /// Checks a table whose lines have the form `story => credit notes`.
 pub(super) fn check(table: &str) {
-    check_lines(table, |goal, sale, positions| {
-        let mut problems = Problems::default();
-        let plan = credits::plan(goal, sale, positions, &mut problems);
-        describe(&plan, &problems)
-    });
+    check_lines(table, credit_notes);
 }
 
-/// Checks a table whose lines have the form `story => line 2; warnings`. The quantity of the line is
-/// named only if the message may change that line.
+/// Checks a table whose lines have the form `story => line 2`.
 pub(super) fn check_goods(table: &str) {
-    check_lines(table, |goal, sale, positions| {
-        let mut parts = Vec::new();
-        if positions[0].is_followed() {
-            parts.push(format!("line {}", positions[0].quantity().normalize()));
-        }
-        parts.extend(differences::of_sale(goal, sale, positions));
-        parts.join("; ")
-    });
+    check_lines(table, goods);
+}
+
+/// The outcome of one story. Use this with a snapshot if the outcome includes a message.
+pub(super) fn outcome(story: &str, decision: Decision) -> String {
+    Story::parse(story).outcome(decision)
+}
+
+/// The planned credit notes, then the problems.
+pub(super) fn credit_notes(
+    goal: &Goal<'_>,
+    sale: &CurrentSale,
+    positions: &[Position<'_>],
+) -> String {
+    let mut problems = Problems::default();
+    let plan = credits::plan(goal, sale, positions, &mut problems);
+    describe(&plan, &problems)
+}
+
+/// The line's quantity if the message may change that line, then the warnings.
+pub(super) fn goods(goal: &Goal<'_>, sale: &CurrentSale, positions: &[Position<'_>]) -> String {
+    let mut parts = Vec::new();
+    if positions[0].is_followed() {
+        parts.push(format!("line {}", positions[0].quantity().normalize()));
+    }
+    parts.extend(differences::of_sale(goal, sale, positions));
+    parts.join("; ")
 }
 
 /// Checks a table whose lines have the form `story => decision`.
@@ -83,7 +97,7 @@ pub(super) fn check_lines(table: &str, decision: Decision) {
     let mut wrong = Vec::new();
     for line in table.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let (story, expected) = line.split_once("=>").expect("a line has an outcome");
-        let outcome = Story::parse(story).outcome(decision);
+        let outcome = outcome(story, decision);
         if outcome != expected.trim() {
             wrong.push(format!("{line}\n    but the outcome is: {outcome}"));
         }
