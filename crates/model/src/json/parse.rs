@@ -308,6 +308,8 @@ fn shrunk<T>(mut values: Vec<T>) -> Vec<T> {
 
 #[cfg(test)]
 mod tests {
+    use insta::assert_snapshot;
+
     use super::*;
 
     #[test]
@@ -315,10 +317,7 @@ mod tests {
         let numbers = |count| format!("[{}1]", "1e990,".repeat(count));
         assert!(parse(numbers(2).as_bytes()).is_ok());
         let malformed = parse(numbers(1_000).as_bytes()).unwrap_err();
-        assert!(
-            malformed.to_string().contains("too many digits"),
-            "{malformed}"
-        );
+        assert_snapshot!(malformed.problem, @"the exponents in this body expand to too many digits; write numbers without them");
         assert!(
             parse(format!("[{}1]", "1234567890.5,".repeat(50_000)).as_bytes()).is_ok(),
             "plain numbers are never too many"

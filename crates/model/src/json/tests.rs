@@ -52,114 +52,178 @@ pub fn any_json() -> impl Strategy<Value = Json> {
     })
 }
 
-/// Bytes that are not one JSON value, the line and column of the fault, and what the message must
-/// say.
-const MALFORMED: &[(&[u8], (usize, usize), &str)] = &[
-    (b"", (1, 1), "the body is empty"),
-    (b" \r\n\t", (2, 2), "the body is empty"),
-    (b"\xef\xbb\xbf{}", (1, 1), "byte order mark"),
-    (b"{\"a\":\"\xff\"}", (1, 7), "not valid UTF-8"),
-    (b"{\"a\":\"\xc0\x80\"}", (1, 7), "not valid UTF-8"),
-    (b"{\"a\":\"\xed\xa0\x80\"}", (1, 7), "not valid UTF-8"),
-    (b"{\"a\":\"\xf4\x90\x80\x80\"}", (1, 7), "not valid UTF-8"),
-    (b"\xff\xfe{\x00}\x00", (1, 1), "not valid UTF-8"),
-    (b"{} {}", (1, 4), "unexpected content"),
-    (b"{}\0", (1, 3), "unexpected content"),
-    (b"nullx", (1, 5), "unexpected content"),
-    (b"{", (1, 2), "ends too early"),
-    (b"{\"a\"", (1, 5), "ends too early"),
-    (b"{\"a\":", (1, 6), "ends too early"),
-    (b"{\"a\":1", (1, 7), "ends too early"),
-    (b"{\"a\":1,", (1, 8), "ends too early"),
-    (b"[1,", (1, 4), "ends too early"),
-    (b"\"abc", (1, 1), "no closing quote"),
-    (b"\"abc\\", (1, 1), "no closing quote"),
-    (b"\"abc\\\"", (1, 1), "no closing quote"),
-    (b"{\"a\":1,}", (1, 8), "a field name in double quotes"),
-    (b"{a:1}", (1, 2), "a field name in double quotes"),
-    (b"{'a':1}", (1, 2), "a field name in double quotes"),
-    (b"{1:1}", (1, 2), "a field name in double quotes"),
-    (b"{\"a\" 1}", (1, 6), "a colon"),
-    (b"{\"a\":1 \"b\":2}", (1, 8), "a comma or the closing brace"),
-    (b"[1 2]", (1, 4), "a comma or the closing bracket"),
-    (b"[1,]", (1, 4), "a value"),
-    (b"[,1]", (1, 2), "a value"),
-    (b"]", (1, 1), "a value"),
-    (b"[1}", (1, 3), "a comma or the closing bracket"),
-    (b"{\"a\":/* no */1}", (1, 6), "a value"),
-    (b"nul", (1, 1), "a value"),
-    (b"True", (1, 1), "a value"),
-    (b"undefined", (1, 1), "a value"),
-    (b"\xc2\xa0{}", (1, 1), "a value"),
-    (b"NaN", (1, 1), "NaN and Infinity are not JSON"),
-    (b"[Infinity]", (1, 2), "NaN and Infinity are not JSON"),
-    (b"-Infinity", (1, 1), "not a JSON number"),
-    (b"-", (1, 1), "not a JSON number"),
-    (b"+1", (1, 1), "a value"),
-    (b"01", (1, 1), "not a JSON number"),
-    (b"-01", (1, 1), "not a JSON number"),
-    (b"1.", (1, 1), "not a JSON number"),
-    (b".5", (1, 1), "a value"),
-    (b"1e", (1, 1), "not a JSON number"),
-    (b"1e+", (1, 1), "not a JSON number"),
-    (b"1e5.3", (1, 1), "not a JSON number"),
-    (b"1.2.3", (1, 1), "not a JSON number"),
-    (b"1-2", (1, 1), "not a JSON number"),
-    (b"0x10", (1, 2), "unexpected content"),
-    (b"\"a\nb\"", (1, 3), "unescaped control character"),
-    (b"\"a\tb\"", (1, 3), "unescaped control character"),
-    (b"\"a\0b\"", (1, 3), "unescaped control character"),
-    (b"\"\\x41\"", (1, 1), "invalid escape"),
-    (b"\"\\u12\"", (1, 1), "invalid escape"),
-    (b"\"\\u12G4\"", (1, 1), "invalid escape"),
-    (b"\"\\\n\"", (1, 1), "invalid escape"),
-    (b"\"\\ud800\"", (1, 1), "half of a surrogate pair"),
-    (b"\"\\udc00\"", (1, 1), "half of a surrogate pair"),
-    (b"\"\\ud800\\u0041\"", (1, 1), "half of a surrogate pair"),
-    (b"\"\\ude00\\ud83d\"", (1, 1), "half of a surrogate pair"),
-    (b"{\"\\ud800\":1}", (1, 2), "half of a surrogate pair"),
-    (b"\"a\\u0000b\"", (1, 1), "U+0000"),
-    (b"{\"a\\u0000\":1}", (1, 2), "U+0000"),
-    (
-        b"{\n  \"name\": \"\xc4\xbd\", \"x\": ?\n}",
-        (2, 21),
-        "a value",
-    ),
+/// Bytes that are not one JSON value, and the line and column of the fault.
+const MALFORMED: &[(&[u8], (usize, usize))] = &[
+    (b"", (1, 1)),
+    (b" \r\n\t", (2, 2)),
+    (b"\xef\xbb\xbf{}", (1, 1)),
+    (b"{\"a\":\"\xff\"}", (1, 7)),
+    (b"{\"a\":\"\xc0\x80\"}", (1, 7)),
+    (b"{\"a\":\"\xed\xa0\x80\"}", (1, 7)),
+    (b"{\"a\":\"\xf4\x90\x80\x80\"}", (1, 7)),
+    (b"\xff\xfe{\x00}\x00", (1, 1)),
+    (b"{} {}", (1, 4)),
+    (b"{}\0", (1, 3)),
+    (b"nullx", (1, 5)),
+    (b"{", (1, 2)),
+    (b"{\"a\"", (1, 5)),
+    (b"{\"a\":", (1, 6)),
+    (b"{\"a\":1", (1, 7)),
+    (b"{\"a\":1,", (1, 8)),
+    (b"[1,", (1, 4)),
+    (b"\"abc", (1, 1)),
+    (b"\"abc\\", (1, 1)),
+    (b"\"abc\\\"", (1, 1)),
+    (b"{\"a\":1,}", (1, 8)),
+    (b"{a:1}", (1, 2)),
+    (b"{'a':1}", (1, 2)),
+    (b"{1:1}", (1, 2)),
+    (b"{\"a\" 1}", (1, 6)),
+    (b"{\"a\":1 \"b\":2}", (1, 8)),
+    (b"[1 2]", (1, 4)),
+    (b"[1,]", (1, 4)),
+    (b"[,1]", (1, 2)),
+    (b"]", (1, 1)),
+    (b"[1}", (1, 3)),
+    (b"{\"a\":/* no */1}", (1, 6)),
+    (b"nul", (1, 1)),
+    (b"True", (1, 1)),
+    (b"undefined", (1, 1)),
+    (b"\xc2\xa0{}", (1, 1)),
+    (b"NaN", (1, 1)),
+    (b"[Infinity]", (1, 2)),
+    (b"-Infinity", (1, 1)),
+    (b"-", (1, 1)),
+    (b"+1", (1, 1)),
+    (b"01", (1, 1)),
+    (b"-01", (1, 1)),
+    (b"1.", (1, 1)),
+    (b".5", (1, 1)),
+    (b"1e", (1, 1)),
+    (b"1e+", (1, 1)),
+    (b"1e5.3", (1, 1)),
+    (b"1.2.3", (1, 1)),
+    (b"1-2", (1, 1)),
+    (b"0x10", (1, 2)),
+    (b"\"a\nb\"", (1, 3)),
+    (b"\"a\tb\"", (1, 3)),
+    (b"\"a\0b\"", (1, 3)),
+    (b"\"\\x41\"", (1, 1)),
+    (b"\"\\u12\"", (1, 1)),
+    (b"\"\\u12G4\"", (1, 1)),
+    (b"\"\\\n\"", (1, 1)),
+    (b"\"\\ud800\"", (1, 1)),
+    (b"\"\\udc00\"", (1, 1)),
+    (b"\"\\ud800\\u0041\"", (1, 1)),
+    (b"\"\\ude00\\ud83d\"", (1, 1)),
+    (b"{\"\\ud800\":1}", (1, 2)),
+    (b"\"a\\u0000b\"", (1, 1)),
+    (b"{\"a\\u0000\":1}", (1, 2)),
+    (b"{\n  \"name\": \"\xc4\xbd\", \"x\": ?\n}", (2, 21)),
 ];
 
 #[test]
 fn invalid_json_is_rejected_with_a_position_and_a_hint() {
-    for (bytes, place, problem) in MALFORMED {
-        let shown = String::from_utf8_lossy(bytes);
+    let mut hints = Vec::new();
+    for (bytes, place) in MALFORMED {
+        let shown = bytes.escape_ascii().to_string().replace("\\\"", "\"");
         let malformed = malformed(bytes);
-        assert!(
-            malformed.problem.contains(problem),
-            "{shown:?}: {malformed}"
-        );
         assert_eq!(
             (malformed.line, malformed.column),
             *place,
-            "{shown:?}: {malformed}"
+            "{shown}: {malformed}"
         );
+        hints.push(format!("`{shown}` => {}", malformed.problem));
     }
+
+    assert_snapshot!(hints.join("\n"), @r#"
+    `` => the body is empty; send a JSON value
+    ` \r\n\t` => the body is empty; send a JSON value
+    `\xef\xbb\xbf{}` => the body begins with a byte order mark; send it without one
+    `{"a":"\xff"}` => this byte is not valid UTF-8; send the body in UTF-8
+    `{"a":"\xc0\x80"}` => this byte is not valid UTF-8; send the body in UTF-8
+    `{"a":"\xed\xa0\x80"}` => this byte is not valid UTF-8; send the body in UTF-8
+    `{"a":"\xf4\x90\x80\x80"}` => this byte is not valid UTF-8; send the body in UTF-8
+    `\xff\xfe{\x00}\x00` => this byte is not valid UTF-8; send the body in UTF-8
+    `{} {}` => unexpected content after the JSON value
+    `{}\x00` => unexpected content after the JSON value
+    `nullx` => unexpected content after the JSON value
+    `{` => the body ends too early; expected a field name in double quotes
+    `{"a"` => the body ends too early; expected a colon after the field name
+    `{"a":` => the body ends too early; expected a value: an object, an array, a string, a number, true, false or null
+    `{"a":1` => the body ends too early; expected a comma or the closing brace of the object
+    `{"a":1,` => the body ends too early; expected a field name in double quotes
+    `[1,` => the body ends too early; expected a value: an object, an array, a string, a number, true, false or null
+    `"abc` => this string has no closing quote; the body may be truncated
+    `"abc\\` => this string has no closing quote; the body may be truncated
+    `"abc\\"` => this string has no closing quote; the body may be truncated
+    `{"a":1,}` => this is not JSON; expected a field name in double quotes
+    `{a:1}` => this is not JSON; expected a field name in double quotes
+    `{\'a\':1}` => this is not JSON; expected a field name in double quotes
+    `{1:1}` => this is not JSON; expected a field name in double quotes
+    `{"a" 1}` => this is not JSON; expected a colon after the field name
+    `{"a":1 "b":2}` => this is not JSON; expected a comma or the closing brace of the object
+    `[1 2]` => this is not JSON; expected a comma or the closing bracket of the array
+    `[1,]` => this is not JSON; expected a value: an object, an array, a string, a number, true, false or null
+    `[,1]` => this is not JSON; expected a value: an object, an array, a string, a number, true, false or null
+    `]` => this is not JSON; expected a value: an object, an array, a string, a number, true, false or null
+    `[1}` => this is not JSON; expected a comma or the closing bracket of the array
+    `{"a":/* no */1}` => this is not JSON; expected a value: an object, an array, a string, a number, true, false or null
+    `nul` => this is not JSON; expected a value: an object, an array, a string, a number, true, false or null
+    `True` => this is not JSON; expected a value: an object, an array, a string, a number, true, false or null
+    `undefined` => this is not JSON; expected a value: an object, an array, a string, a number, true, false or null
+    `\xc2\xa0{}` => this is not JSON; expected a value: an object, an array, a string, a number, true, false or null
+    `NaN` => NaN and Infinity are not JSON; send a number, or omit the field
+    `[Infinity]` => NaN and Infinity are not JSON; send a number, or omit the field
+    `-Infinity` => this is not a JSON number; write it like 2, -2.5 or 2e3 (no leading zeros, no plus sign in front, digits on both sides of the point)
+    `-` => this is not a JSON number; write it like 2, -2.5 or 2e3 (no leading zeros, no plus sign in front, digits on both sides of the point)
+    `+1` => this is not JSON; expected a value: an object, an array, a string, a number, true, false or null
+    `01` => this is not a JSON number; write it like 2, -2.5 or 2e3 (no leading zeros, no plus sign in front, digits on both sides of the point)
+    `-01` => this is not a JSON number; write it like 2, -2.5 or 2e3 (no leading zeros, no plus sign in front, digits on both sides of the point)
+    `1.` => this is not a JSON number; write it like 2, -2.5 or 2e3 (no leading zeros, no plus sign in front, digits on both sides of the point)
+    `.5` => this is not JSON; expected a value: an object, an array, a string, a number, true, false or null
+    `1e` => this is not a JSON number; write it like 2, -2.5 or 2e3 (no leading zeros, no plus sign in front, digits on both sides of the point)
+    `1e+` => this is not a JSON number; write it like 2, -2.5 or 2e3 (no leading zeros, no plus sign in front, digits on both sides of the point)
+    `1e5.3` => this is not a JSON number; write it like 2, -2.5 or 2e3 (no leading zeros, no plus sign in front, digits on both sides of the point)
+    `1.2.3` => this is not a JSON number; write it like 2, -2.5 or 2e3 (no leading zeros, no plus sign in front, digits on both sides of the point)
+    `1-2` => this is not a JSON number; write it like 2, -2.5 or 2e3 (no leading zeros, no plus sign in front, digits on both sides of the point)
+    `0x10` => unexpected content after the JSON value
+    `"a\nb"` => unescaped control character in a string; escape it, as in \n
+    `"a\tb"` => unescaped control character in a string; escape it, as in \n
+    `"a\x00b"` => unescaped control character in a string; escape it, as in \n
+    `"\\x41"` => this string has an invalid escape or half of a surrogate pair; send characters as themselves in UTF-8, or escape both halves, as in \ud83d\ude00
+    `"\\u12"` => this string has an invalid escape or half of a surrogate pair; send characters as themselves in UTF-8, or escape both halves, as in \ud83d\ude00
+    `"\\u12G4"` => this string has an invalid escape or half of a surrogate pair; send characters as themselves in UTF-8, or escape both halves, as in \ud83d\ude00
+    `"\\\n"` => this string has an invalid escape or half of a surrogate pair; send characters as themselves in UTF-8, or escape both halves, as in \ud83d\ude00
+    `"\\ud800"` => this string has an invalid escape or half of a surrogate pair; send characters as themselves in UTF-8, or escape both halves, as in \ud83d\ude00
+    `"\\udc00"` => this string has an invalid escape or half of a surrogate pair; send characters as themselves in UTF-8, or escape both halves, as in \ud83d\ude00
+    `"\\ud800\\u0041"` => this string has an invalid escape or half of a surrogate pair; send characters as themselves in UTF-8, or escape both halves, as in \ud83d\ude00
+    `"\\ude00\\ud83d"` => this string has an invalid escape or half of a surrogate pair; send characters as themselves in UTF-8, or escape both halves, as in \ud83d\ude00
+    `{"\\ud800":1}` => this string has an invalid escape or half of a surrogate pair; send characters as themselves in UTF-8, or escape both halves, as in \ud83d\ude00
+    `"a\\u0000b"` => this string contains U+0000; send it without that character
+    `{"a\\u0000":1}` => this string contains U+0000; send it without that character
+    `{\n  "name": "\xc4\xbd", "x": ?\n}` => this is not JSON; expected a value: an object, an array, a string, a number, true, false or null
+    "#);
 }
 
 #[test]
 fn a_duplicate_field_is_malformed_at_any_depth() {
-    for text in [
+    let problems = [
         r#"{"currency":"EUR","currency":"CZK","items":[]}"#,
         r#"{"items":[{"qty":1,"sku":"A","qty":2}]}"#,
         r#"{"extensions":{"a":{"b":[{"c":null,"c":null}]}}}"#,
         r#"{"a":1,"\u0061":1}"#,
         r#"{"":1,"":1}"#,
-    ] {
-        assert!(
-            malformed(text.as_bytes())
-                .problem
-                .contains("duplicate field"),
-            "{text}"
-        );
-    }
+    ]
+    .map(|text| malformed(text.as_bytes()).problem);
+    assert_snapshot!(problems.join("\n"), @r#"
+    duplicate field "currency"; send each field once
+    duplicate field "qty"; send each field once
+    duplicate field "c"; send each field once
+    duplicate field "a"; send each field once
+    duplicate field ""; send each field once
+    "#);
+
     let message = malformed(br#"{"items":[{"qty":1,"sku":"A","qty":2}]}"#).to_string();
     assert_snapshot!(message, @r#"line 1, column 30: duplicate field "qty"; send each field once"#);
     assert_eq!(
@@ -190,19 +254,17 @@ fn deep_nesting_is_rejected_without_a_deep_stack() {
     let limit = MAX_LEVELS;
     assert!(parse(nested("[", "]", limit).as_bytes()).is_ok());
     assert!(parse(nested("{\"a\":", "}", limit).as_bytes()).is_ok());
+
+    let too_deep = malformed(nested("[", "]", limit + 1).as_bytes()).problem;
+    assert_snapshot!(too_deep, @"objects and arrays are nested more than 64 levels deep; send a flatter body");
+
     for levels in [limit + 1, 10_000, 500_000] {
         for (open, close) in [("[", "]"), ("{\"a\":", "}"), ("[{\"a\":", "}]")] {
-            let text = nested(open, close, levels);
-            assert!(
-                malformed(text.as_bytes()).problem.contains("64 levels"),
-                "{levels} times {open}"
-            );
-            assert!(
-                malformed(open.repeat(levels).as_bytes())
-                    .problem
-                    .contains("64 levels"),
-                "cut off {open}"
-            );
+            let whole = malformed(nested(open, close, levels).as_bytes());
+            assert_eq!(whole.problem, too_deep, "{levels} times {open}");
+
+            let cut_off = malformed(open.repeat(levels).as_bytes());
+            assert_eq!(cut_off.problem, too_deep, "cut off {open}");
         }
     }
 }
@@ -272,20 +334,17 @@ fn every_notation_of_a_number_is_the_same_decimal() {
 
 #[test]
 fn a_huge_number_is_rejected_cheaply() {
+    let too_long = malformed(b"1e1000").problem;
+    assert_snapshot!(too_long, @"this number needs more than 1000 digits when written out; send a shorter number, or a string");
+
     for literal in [
-        "1e1000",
         "1e999999999",
         "-1e-1000",
         "1e-999999999",
         "1e99999999999999999999",
         "1e-99999999999999999999",
     ] {
-        assert!(
-            malformed(literal.as_bytes())
-                .problem
-                .contains("more than 1000 digits"),
-            "{literal}"
-        );
+        assert_eq!(malformed(literal.as_bytes()).problem, too_long, "{literal}");
     }
     assert_eq!(value("1e999").canonical().len(), 1_000);
     assert_eq!(value("1e-999").canonical().len(), "0.".len() + 999);
@@ -296,15 +355,14 @@ fn a_huge_number_is_rejected_cheaply() {
 #[test]
 fn exponents_cannot_inflate_a_small_body() {
     let numbers = |count, blanks| format!("[{}0]{}", "1e990,".repeat(count), " ".repeat(blanks));
+    let mut problems = Vec::new();
     for (count, blanks) in [(2, 0), (10, 10_000), (66, 500_000)] {
         assert!(parse(numbers(count, blanks).as_bytes()).is_ok(), "{count}");
-        assert!(
-            malformed(numbers(count + 1, blanks).as_bytes())
-                .problem
-                .contains("too many digits"),
-            "{count}"
-        );
+        problems.push(malformed(numbers(count + 1, blanks).as_bytes()).problem);
     }
+
+    problems.dedup();
+    assert_snapshot!(problems.join("\n"), @"the exponents in this body expand to too many digits; write numbers without them");
 }
 
 /// With `serde_json`'s feature `arbitrary_precision` on, a number travels through serde as an
@@ -361,6 +419,21 @@ fn an_escape_equals_its_character() {
     );
 }
 
+/// Whether the fault is one that `serde_json` tolerates: a duplicate field, U+0000 or a huge number.
+fn is_stricter_on_purpose(fault: &Malformed) -> bool {
+    // A hint may quote a field name.
+    let unquoted = |problem: &str| {
+        let quoted = problem.find('"').zip(problem.rfind('"'));
+        quoted.map_or(problem.to_owned(), |(start, end)| {
+            [&problem[..start], &problem[end..]].concat()
+        })
+    };
+
+    [r#"{"a":1,"a":1}"#, r#""\u0000""#, "1e1000"]
+        .iter()
+        .any(|example| unquoted(&malformed(example.as_bytes()).problem) == unquoted(&fault.problem))
+}
+
 proptest! {
     #[test]
     fn no_bytes_make_the_parser_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
@@ -388,7 +461,7 @@ proptest! {
             // Numbers beyond a binary float are no numbers to serde_json.
             (Ok(_), Err(error)) => prop_assert!(error.to_string().contains("out of range"), "{text} was taken: {error}"),
             (Err(malformed), Ok(_)) => prop_assert!(
-                ["duplicate field", "U+0000", "1000 digits"].iter().any(|reason| malformed.problem.contains(reason)),
+                is_stricter_on_purpose(&malformed),
                 "{text} was rejected: {malformed}"
             ),
             (Err(_), Err(_)) => {}
