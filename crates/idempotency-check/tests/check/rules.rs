@@ -5,6 +5,7 @@ use std::thread;
 
 use clap::Parser;
 use idempotency_check::{Error, Group, Hooks, Options, Report, Verdict, check};
+use insta::assert_snapshot;
 
 use crate::server::{Defect, Server};
 
@@ -279,7 +280,7 @@ fn path_scope_needs_two_urls_that_accept_one_body() {
 fn the_answer_to_a_different_payload_is_no_already_done() {
     let server = Server::start(Some(Defect::RejectsEveryRetry), None);
     let report = run(&server, &server.hooks(), &["--only", "replay-result"]).expect("a verdict");
-    assert_eq!(report.findings[1].detail, "got 201, then 422");
+    assert_snapshot!(report.findings[1].detail, @"got 201, then 422");
 
     let options = ["--only", "replay-result", "--already-done", "422"];
     let report = run(&server, &server.hooks(), &options).expect("a verdict");
@@ -354,8 +355,10 @@ fn a_failure_with_many_requests_is_short_unless_verbose() {
     let report = run(&server, &server.hooks(), &["--only", "crash-in-flight"]).expect("a verdict");
     let failure = &report.findings[1];
     assert_eq!(failure.to_string().lines().count(), 5, "{failure}");
-    assert!(
-        format!("{failure:#}").contains("> request during the crash"),
-        "{failure:#}"
-    );
+
+    let verbose = format!("{failure:#}");
+    assert!(!failure.evidence.is_empty(), "{verbose}");
+    for exchange in &failure.evidence {
+        assert!(verbose.contains(&exchange.to_string()), "{verbose}");
+    }
 }
