@@ -401,12 +401,7 @@ mod tests {
     #[test]
     fn an_empty_file_is_rejected() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        assert!(
-            read(file.path())
-                .unwrap_err()
-                .to_string()
-                .starts_with(".env is empty")
-        );
+        assert_snapshot!(read(file.path()).unwrap_err(), @".env is empty (remove it, or add a comment): expected a readable file with one NAME=value per line");
         std::fs::write(&file, "# all are the defaults\n").unwrap();
         assert!(parse(&read(file.path()).unwrap()).unwrap().is_empty());
     }

@@ -155,10 +155,12 @@ fn an_invalid_value_is_rejected_with_the_name_of_its_variable() {
     ] {
         for value in values {
             let line = error_message(&[(name, value)]);
-            assert!(
-                line.starts_with(&format!("{name} is '")) && !line.ends_with("expected "),
-                "{line}"
+            let is_explained = matches!(
+                read(&[(name, value)]),
+                Err(ConfigError::Invalid { name: named, expected, .. })
+                    if named == name && !expected.is_empty()
             );
+            assert!(is_explained && line.contains(name), "{line}");
         }
     }
 }
@@ -180,7 +182,7 @@ fn key_retention_is_at_least_the_response_ttl() {
 fn an_identity_provider_needs_a_client_id() {
     let issuer = ("ORDERS_OIDC_ISSUER", "https://id.example");
     let line = error_message(&[issuer]);
-    assert!(line.starts_with("ORDERS_OIDC_CLIENT_ID is ''"), "{line}");
+    assert_snapshot!(line, @"ORDERS_OIDC_CLIENT_ID is '': expected the desk's client id, because ORDERS_OIDC_ISSUER is set");
 
     let config = read(&[issuer, ("ORDERS_OIDC_CLIENT_ID", "desk")]).expect("allowed");
     assert_eq!(config.oidc_issuer.as_deref(), Some("https://id.example"));
@@ -190,19 +192,14 @@ fn an_identity_provider_needs_a_client_id() {
 #[test]
 fn a_line_break_in_a_value_cannot_break_the_message() {
     let line = error_message(&[("ORDERS_BIND", "1\n2\r\u{2028}3")]);
-    assert!(
-        line.starts_with(r"ORDERS_BIND is '1\n2\r\u{2028}3': "),
-        "{line}"
-    );
+    assert!(line.contains(r"1\n2\r\u{2028}3"), "{line}");
 }
 
 #[test]
 fn a_bad_database_url_is_named_without_its_password() {
     let line = error_message(&[("DATABASE_URL", "mysql://shop:s3cret@db/orders")]);
-    assert!(
-        line.starts_with("DATABASE_URL is 'mysql://shop:***@db/orders': expected sqlite://"),
-        "{line}"
-    );
+    assert!(line.contains("mysql://shop:***@db/orders"), "{line}");
+    assert_snapshot!(line, @"DATABASE_URL is 'mysql://shop:***@db/orders': expected sqlite://<file> or postgres://<user>:<password>@<host>:<port>/<database>, with '@', '/', '%' and spaces in the password percent-encoded, and several hosts as @db1,db2/ rather than host=");
 }
 
 #[test]

@@ -178,6 +178,8 @@ fn localised(decimal: &str, locale: Locale) -> String {
 
 #[cfg(test)]
 mod tests {
+    use insta::assert_snapshot;
+
     use super::{Locale, Template, TemplateInput, Text, fill};
     use model::body::Body;
     use model::json;
@@ -225,15 +227,18 @@ mod tests {
     fn amounts_are_formatted_for_the_locale() {
         let document = r#""customer":{"name":"Jürgen Groß"},"totals":{"gross":"44"},"#;
         let english = filled(Template::OrderConfirmation, Locale::En, document, LINES).body;
-        for part in [
-            "Dear Jürgen Groß,",
-            "2 × Käse Bcc: x: 39.90 EUR\n",
-            "1 × shipping: 4.125 EUR\n",
-            "0.5 × T-1\n",
-            "Total: 44.00 EUR\n",
-        ] {
-            assert!(english.contains(part), "{part} is not in {english}");
-        }
+        assert_snapshot!(english, @"
+        Dear Jürgen Groß,
+
+        thank you for your order ord_1. This is what we have received:
+
+          2 × Käse Bcc: x: 39.90 EUR
+          1 × shipping: 4.125 EUR
+          0.5 × T-1
+
+        Total: 44.00 EUR
+        ");
+
         let german = filled(Template::PaymentReceived, Locale::De, document, LINES).body;
         assert!(
             german.contains("12,50 EUR") && german.contains("44,00 EUR"),

@@ -373,7 +373,6 @@ mod tests {
         metrics.count_request("POST", "/v1/orders", 201, Duration::from_millis(3));
         let text = metrics.render();
         for line in [
-            "# HELP orders_commands_total Commands by name and outcome.",
             r#"orders_commands_total{command="orders.create",outcome="executed"} 1"#,
             r#"orders_commands_total{command="orders.create",outcome="replayed"} 2"#,
             r#"orders_http_requests_total{method="POST",route="/v1/orders",status="201"} 1"#,
@@ -388,6 +387,11 @@ mod tests {
                 "{line}\nis not in\n{text}"
             );
         }
+
+        let help = text
+            .lines()
+            .find(|line| line.starts_with("# HELP orders_commands_total "));
+        insta::assert_snapshot!(help.expect(&text), @"# HELP orders_commands_total Commands by name and outcome.");
     }
 
     #[test]

@@ -141,19 +141,21 @@ mod tests {
         the URL has an invalid hostname or IP address
         the URL has an invalid hostname or IP address
         ");
-        for url in [
+
+        let private = [
             "smtp://127.0.0.1:25",
             "smtp://[::1]",
             "smtp://169.254.169.254",
             "smtp://%31%32%37.0.0.1",
             "smtp://2130706433",
-        ] {
-            assert!(
-                read(url, false)
-                    .expect_err(url)
-                    .contains("in a private network"),
-                "{url}"
-            );
-        }
+        ]
+        .map(|url| read(url, false).expect_err(url));
+        assert_snapshot!(private.join("\n"), @"
+        '127.0.0.1' is in a private network; connect it with --allow-private to allow that
+        '::1' is in a private network; connect it with --allow-private to allow that
+        '169.254.169.254' is in a private network; connect it with --allow-private to allow that
+        '127.0.0.1' is in a private network; connect it with --allow-private to allow that
+        '127.0.0.1' is in a private network; connect it with --allow-private to allow that
+        ");
     }
 }

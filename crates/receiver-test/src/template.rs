@@ -188,6 +188,8 @@ fn reduce(figure: &mut Option<Decimal>, by: Decimal) {
 
 #[cfg(test)]
 mod tests {
+    use insta::assert_snapshot;
+
     use super::*;
 
     const THREE_MUGS: &str = r#"{
@@ -225,15 +227,23 @@ mod tests {
 
     #[test]
     fn an_order_that_the_test_cannot_use_says_why() {
-        for (old, new, reason) in [
-            (r#""EUR""#, r#""EURO""#, "/currency"),
-            (r#"{"gross": "35.70"}"#, "null", "`totals.gross`"),
-            (r#""lineId": "1","#, "", "first product line"),
-            (r#""qty": 3"#, r#""qty": 1"#, "first product line"),
-            (r#", "amount": "5.70""#, "", "first product line"),
-        ] {
-            let error = OrderTemplate::parse(THREE_MUGS.replace(old, new).as_bytes()).unwrap_err();
-            assert!(error.contains(reason), "{old}: {error}");
-        }
+        let errors = [
+            (r#""EUR""#, r#""EURO""#),
+            (r#"{"gross": "35.70"}"#, "null"),
+            (r#""lineId": "1","#, ""),
+            (r#""qty": 3"#, r#""qty": 1"#),
+            (r#", "amount": "5.70""#, ""),
+        ]
+        .map(|(old, new)| {
+            OrderTemplate::parse(THREE_MUGS.replace(old, new).as_bytes()).unwrap_err()
+        });
+
+        assert_snapshot!(errors.join("\n"), @"
+        /currency: This must be the ISO 4217 code of a payment currency, such as EUR.
+        The test pays the order, so it needs `totals.gross` above 0.
+        The test refunds one piece of the first product line. That line needs a `lineId`, a `qty` of 2 or more, a `total` above 0, and the `amount` of each tax.
+        The test refunds one piece of the first product line. That line needs a `lineId`, a `qty` of 2 or more, a `total` above 0, and the `amount` of each tax.
+        The test refunds one piece of the first product line. That line needs a `lineId`, a `qty` of 2 or more, a `total` above 0, and the `amount` of each tax.
+        ");
     }
 }

@@ -175,6 +175,7 @@ fn note(refund: &Refund) -> String {
 
 #[cfg(test)]
 mod tests {
+    use insta::assert_snapshot;
     use ledger::tax::restated;
     use model::body::Body;
     use model::json;
@@ -231,54 +232,23 @@ mod tests {
     #[test]
     fn a_credit_note_has_the_taxes_of_the_sale() {
         let book = r#"{"lineId":"b","qty":1}"#;
-        assert_eq!(
-            lines(ORDER, &[("52.35", "")]),
-            ["Refund 7: 10.7 at 7", "Refund 7: 41.65 at 19"]
-        );
-        assert_eq!(
-            lines(ORDER, &[("10", "")]),
-            ["Refund 7: 2.04 at 7", "Refund 7: 7.96 at 19"]
-        );
-        assert_eq!(
-            lines(ORDER, &[("11.90", r#"{"lineId":"a","qty":1}"#)]),
-            ["1 × T-shirt: 11.9 at 19"]
-        );
+        assert_snapshot!(lines(ORDER, &[("52.35", "")]).join("; "), @"Refund 7: 10.7 at 7; Refund 7: 41.65 at 19");
+        assert_snapshot!(lines(ORDER, &[("10", "")]).join("; "), @"Refund 7: 2.04 at 7; Refund 7: 7.96 at 19");
+        assert_snapshot!(lines(ORDER, &[("11.90", r#"{"lineId":"a","qty":1}"#)]).join("; "), @"1 × T-shirt: 11.9 at 19");
         // Shipping only, with a cent of rounding by the shop.
-        assert_eq!(
-            lines(ORDER, &[("5.96", r#"{"lineId":"s","qty":1}"#)]),
-            ["1 × DHL: 5.96 at 19"]
-        );
-        assert_eq!(
-            lines(ORDER, &[("8.70", book)]),
-            ["1 × BOOK: 10.7 at 7", "Refund 7: -2 at 7"]
-        );
+        assert_snapshot!(lines(ORDER, &[("5.96", r#"{"lineId":"s","qty":1}"#)]).join("; "), @"1 × DHL: 5.96 at 19");
+        assert_snapshot!(lines(ORDER, &[("8.70", book)]).join("; "), @"1 × BOOK: 10.7 at 7; Refund 7: -2 at 7");
         // The book's tax is refunded only once.
-        assert_eq!(
-            lines(ORDER, &[("15.70", book)]),
-            ["1 × BOOK: 10.7 at 7", "Refund 7: 5 at 19"]
-        );
-        assert_eq!(
-            lines(ORDER, &[("10.70", book), ("41.65", "")]),
-            ["Refund 7: 41.65 at 19"]
-        );
+        assert_snapshot!(lines(ORDER, &[("15.70", book)]).join("; "), @"1 × BOOK: 10.7 at 7; Refund 7: 5 at 19");
+        assert_snapshot!(lines(ORDER, &[("10.70", book), ("41.65", "")]).join("; "), @"Refund 7: 41.65 at 19");
     }
 
     #[test]
     fn a_gift_card_does_not_reduce_the_refunded_tax() {
-        let card = "Card: -15 at 0";
-        assert_eq!(
-            lines(WITH_CARD, &[("24.80", "")]),
-            ["Refund: 39.8 at 19", card]
-        );
-        assert_eq!(
-            lines(WITH_CARD, &[("24.80", r#"{"lineId":"a","qty":2}"#)]),
-            ["2 × TEE: 39.8 at 19", card]
-        );
-        assert_eq!(lines(WITH_CARD, &[("5", "")]), ["Refund: 5 at 19"]);
-        assert_eq!(
-            lines(WITH_CARD, &[("5", ""), ("19.80", "")]),
-            ["Refund: 34.8 at 19", card]
-        );
+        assert_snapshot!(lines(WITH_CARD, &[("24.80", "")]).join("; "), @"Refund: 39.8 at 19; Card: -15 at 0");
+        assert_snapshot!(lines(WITH_CARD, &[("24.80", r#"{"lineId":"a","qty":2}"#)]).join("; "), @"2 × TEE: 39.8 at 19; Card: -15 at 0");
+        assert_snapshot!(lines(WITH_CARD, &[("5", "")]).join("; "), @"Refund: 5 at 19");
+        assert_snapshot!(lines(WITH_CARD, &[("5", ""), ("19.80", "")]).join("; "), @"Refund: 34.8 at 19; Card: -15 at 0");
     }
 
     #[test]

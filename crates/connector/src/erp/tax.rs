@@ -635,8 +635,7 @@ mod tests {
         let taxes = taxes();
 
         let question = of_rate(&taxes, (21.into(), None), Some("NL"), &[]).unwrap_err();
-        let options = "choose one: --tax NL:21=14 ('21%'), --tax NL:21=58 ('21.0% NL VAT')";
-        assert!(question.ends_with(options), "{question}");
+        assert_snapshot!(question, @"the ERP has several matching taxes; choose one: --tax NL:21=14 ('21%'), --tax NL:21=58 ('21.0% NL VAT')");
 
         for (name, expected) in [("NL:21", "14 58"), ("21", "14 57 58"), ("AT:13", "73")] {
             let offered = candidates(&taxes, name);

@@ -192,19 +192,22 @@ async fn private_targets_are_rejected_by_address_and_hostname() {
             "{url}"
         );
     }
-    for (url, expected) in [
-        ("https://localhost/x", "'localhost' is in a private network"),
-        ("https://no-such-host.invalid/", "cannot be resolved"),
-    ] {
+
+    let mut reasons = Vec::new();
+    for url in ["https://localhost/x", "https://no-such-host.invalid/"] {
         let url = client
             .check(url)
             .expect("a hostname is checked when it is resolved");
         let failure = client.send(Request::new("GET", url)).await.unwrap_err();
-        assert!(
-            matches!(&failure, Failure::Unreachable(text) if text.contains(expected)),
-            "{failure:?}"
-        );
+        let Failure::Unreachable(reason) = failure else {
+            panic!("{failure:?}");
+        };
+        reasons.push(reason);
     }
+    insta::assert_snapshot!(reasons.join("\n"), @"
+    'localhost' is in a private network; connect it with --allow-private to allow that
+    the hostname 'no-such-host.invalid' cannot be resolved
+    ");
 }
 
 #[tokio::test]

@@ -189,7 +189,8 @@ pub fn of_connection(state: HealthState) -> Badge {
 
 #[cfg(test)]
 mod tests {
-    use ledger::{Ledger, StoredLedger};
+    use insta::assert_snapshot;
+    use ledger::{Ledger, PaymentStatus, StoredLedger};
     use serde_json::{Value, json};
 
     use model::body::Body;
@@ -200,20 +201,21 @@ mod tests {
 
     #[test]
     fn the_payment_status_follows_from_the_balance() {
-        for (total, paid, refunded, text) in [
-            (Some("100"), 0, 0, "Unpaid"),
-            (Some("100"), 40, 0, "Partly paid"),
-            (Some("100"), 100, 0, "Paid"),
-            (Some("100"), 100, 20, "Partly refunded"),
-            (Some("100"), 80, 20, "Partly refunded"),
-            (Some("100"), 0, 20, "Unpaid"),
-            (Some("100"), 100, 100, "Refunded"),
-            (Some("50"), 100, 0, "Refund due"),
-            (Some("50"), 100, 50, "Paid"),
-            (Some("0"), 0, 0, "Nothing to pay"),
-            (None, 0, 0, "Unpaid"),
-            (None, 5, 0, "Paid"),
-            (None, 5, 5, "Refunded"),
+        let mut lines = Vec::new();
+        for (total, paid, refunded, status) in [
+            (Some("100"), 0, 0, PaymentStatus::Unpaid),
+            (Some("100"), 40, 0, PaymentStatus::PartlyPaid),
+            (Some("100"), 100, 0, PaymentStatus::Paid),
+            (Some("100"), 100, 20, PaymentStatus::PartlyRefunded),
+            (Some("100"), 80, 20, PaymentStatus::PartlyRefunded),
+            (Some("100"), 0, 20, PaymentStatus::Unpaid),
+            (Some("100"), 100, 100, PaymentStatus::Refunded),
+            (Some("50"), 100, 0, PaymentStatus::RefundDue),
+            (Some("50"), 100, 50, PaymentStatus::Paid),
+            (Some("0"), 0, 0, PaymentStatus::NothingToPay),
+            (None, 0, 0, PaymentStatus::Unpaid),
+            (None, 5, 0, PaymentStatus::Paid),
+            (None, 5, 5, PaymentStatus::Refunded),
         ] {
             let totals = total.map_or(json!({}), |gross| json!({"gross": gross}));
             let order = read(&json!({"currency": "EUR", "totals": totals}));
@@ -224,10 +226,25 @@ mod tests {
             let refund = json!({"orderId": "o", "currency": "EUR", "amount": refunded.to_string()});
             ledger.add_refunds_without_split(vec![(None, read(&refund))]);
             assert_eq!(
-                super::of_payment(ledger.payment_status()).1,
-                text,
+                ledger.payment_status(),
+                status,
                 "{total:?}, {paid}, {refunded}"
             );
+
+            let line = format!("{status} => {}", super::of_payment(status).1);
+            if !lines.contains(&line) {
+                lines.push(line);
+            }
         }
+
+        assert_snapshot!(lines.join("\n"), @"
+        unpaid => Unpaid
+        partly_paid => Partly paid
+        paid => Paid
+        partly_refunded => Partly refunded
+        refunded => Refunded
+        refund_due => Refund due
+        nothing_to_pay => Nothing to pay
+        ");
     }
 }

@@ -199,23 +199,25 @@ pub fn decision(name: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use chrono::TimeDelta;
+    use insta::assert_snapshot;
 
     use super::span;
 
     #[test]
     fn a_duration_is_shown_in_its_largest_units() {
-        for (seconds, text) in [
-            (0, "less than 1 s"),
-            (-5, "less than 1 s"),
-            (40, "40 s"),
-            (300, "5 min"),
-            (12_000, "3 h 20 min"),
-            (7_200, "2 h"),
-            (100_000, "27 h"),
-            (1_036_800, "12 days"),
-        ] {
-            assert_eq!(span(TimeDelta::seconds(seconds)), text);
-        }
+        let lines = [0, -5, 40, 300, 12_000, 7_200, 100_000, 1_036_800]
+            .map(|seconds| format!("{seconds} => {}", span(TimeDelta::seconds(seconds))));
+
+        assert_snapshot!(lines.join("\n"), @"
+        0 => less than 1 s
+        -5 => less than 1 s
+        40 => 40 s
+        300 => 5 min
+        12000 => 3 h 20 min
+        7200 => 2 h
+        100000 => 27 h
+        1036800 => 12 days
+        ");
     }
 
     #[test]

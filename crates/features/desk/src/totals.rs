@@ -142,6 +142,7 @@ fn is_rounding(order: &Order, difference: Decimal) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use insta::assert_snapshot;
     use ledger::Balance;
     use model::order::Order;
     use serde_json::{Value, json};
@@ -169,33 +170,16 @@ mod tests {
     #[test]
     fn the_rows_add_up() {
         let line = |total: &str| json!({"sku": "A", "qty": 1, "total": total, "taxes": [{"amount": "19"}]});
-        assert_eq!(
-            rows(
-                false,
-                &line("100"),
-                &json!({"net": "100", "tax": "19", "gross": "119"}),
-                50
-            ),
-            "Net 100, Tax 19, Total 119, Paid 50, Outstanding 69"
-        );
-        assert_eq!(
-            rows(
-                true,
-                &line("118.98"),
-                &json!({"gross": "119", "rounding": "0.02"}),
-                119
-            ),
-            "Subtotal 118.98, Rounding 0.02, Total 119, Included tax 19, Paid 119, Outstanding 0"
-        );
-        assert_eq!(
-            rows(
-                false,
-                &json!({"sku": "A", "qty": 1, "total": "100"}),
-                &json!({"gross": "119"}),
-                0
-            ),
-            "Subtotal 100, Not itemised 19, Total 119, Outstanding 119"
-        );
+
+        let totals = json!({"net": "100", "tax": "19", "gross": "119"});
+        assert_snapshot!(rows(false, &line("100"), &totals, 50), @"Net 100, Tax 19, Total 119, Paid 50, Outstanding 69");
+
+        let totals = json!({"gross": "119", "rounding": "0.02"});
+        assert_snapshot!(rows(true, &line("118.98"), &totals, 119), @"Subtotal 118.98, Rounding 0.02, Total 119, Included tax 19, Paid 119, Outstanding 0");
+
+        let untaxed = json!({"sku": "A", "qty": 1, "total": "100"});
+        assert_snapshot!(rows(false, &untaxed, &json!({"gross": "119"}), 0), @"Subtotal 100, Not itemised 19, Total 119, Outstanding 119");
+
         assert_eq!(
             rows(false, &json!({"sku": "A", "qty": 1}), &Value::Null, 0),
             ""

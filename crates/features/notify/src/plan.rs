@@ -305,12 +305,14 @@ mod tests {
         })
     }
 
-    /// Each step has the minute, the ERP's state and since when, the issues, and the subject.
-    type TimelineRow<'a> = (u64, (HealthState, u64), &'a [u64], Option<&'a str>);
+    /// Each step has the minute, the ERP's state and since when, the issues, and whether it's news.
+    type TimelineRow<'a> = (u64, (HealthState, u64), &'a [u64], bool);
 
-    fn play(steps: &[TimelineRow<'_>]) {
+    /// Returns the subject of each notification, after its minute.
+    fn play(steps: &[TimelineRow<'_>]) -> String {
+        let mut subjects = Vec::new();
         let mut known = Announced::default();
-        for &(minute, (state, since), issues, subject) in steps {
+        for &(minute, (state, since), issues, is_news) in steps {
             let erp = Health::new(ConnectionId::Outgoing(Destination::Erp), state, Some(0));
             let facts = TenantFacts {
                 now: at(minute),
@@ -330,39 +332,34 @@ mod tests {
                 ..TenantFacts::default()
             };
             let planned = plan(&known, &facts);
-            assert_eq!(
-                planned.as_ref().map(|(news, _)| news.subject.as_str()),
-                subject,
-                "minute {minute}"
-            );
+            assert_eq!(planned.is_some(), is_news, "minute {minute}");
             assert!(!format!("{planned:?}").contains("Novak"));
-            known = planned.map_or(known, |(_, announced)| announced);
+
+            if let Some((news, announced)) = planned {
+                subjects.push(format!("{minute}: {}", news.subject));
+                known = announced;
+            }
         }
+        subjects.join("\n")
     }
 
     #[test]
     fn an_outage_is_announced_once_and_so_is_its_end() {
-        play(&[
-            (1, (HealthState::Unavailable, 0), &[], None),
-            (2, (HealthState::Healthy, 2), &[], None),
-            (
-                15,
-                (HealthState::Unavailable, 10),
-                &[],
-                Some("ERP: unavailable"),
-            ),
-            (60, (HealthState::Unavailable, 10), &[], None),
-            (61, (HealthState::Failing, 10), &[], None),
-            (62, (HealthState::Paused, 62), &[], None),
-            (
-                70,
-                (HealthState::Healthy, 70),
-                &[],
-                Some("ERP: healthy again"),
-            ),
-            (80, (HealthState::Paused, 71), &[], None),
-            (90, (HealthState::NotUsed, 81), &[], None),
+        let subjects = play(&[
+            (1, (HealthState::Unavailable, 0), &[], false),
+            (2, (HealthState::Healthy, 2), &[], false),
+            (15, (HealthState::Unavailable, 10), &[], true),
+            (60, (HealthState::Unavailable, 10), &[], false),
+            (61, (HealthState::Failing, 10), &[], false),
+            (62, (HealthState::Paused, 62), &[], false),
+            (70, (HealthState::Healthy, 70), &[], true),
+            (80, (HealthState::Paused, 71), &[], false),
+            (90, (HealthState::NotUsed, 81), &[], false),
         ]);
+        assert_snapshot!(subjects, @"
+        15: ERP: unavailable
+        70: ERP: healthy again
+        ");
     }
 
     #[test]
@@ -470,19 +467,20 @@ mod tests {
     #[test]
     fn only_new_issues_are_news() {
         let healthy = (HealthState::Healthy, 0);
-        play(&[
-            (4, healthy, &[1, 2], None),
-            (7, healthy, &[1, 2], Some("2 issues need attention")),
-            (30, healthy, &[2], None),
-            (
-                40,
-                (HealthState::Unavailable, 31),
-                &[2, 31],
-                Some("ERP: unavailable; 2 issues need attention"),
-            ),
-            (50, healthy, &[49], Some("ERP: healthy again")),
-            (51, healthy, &[], Some("All issues are resolved")),
-            (52, healthy, &[], None),
+        let subjects = play(&[
+            (4, healthy, &[1, 2], false),
+            (7, healthy, &[1, 2], true),
+            (30, healthy, &[2], false),
+            (40, (HealthState::Unavailable, 31), &[2, 31], true),
+            (50, healthy, &[49], true),
+            (51, healthy, &[], true),
+            (52, healthy, &[], false),
         ]);
+        assert_snapshot!(subjects, @"
+        7: 2 issues need attention
+        40: ERP: unavailable; 2 issues need attention
+        50: ERP: healthy again
+        51: All issues are resolved
+        ");
     }
 }

@@ -287,12 +287,8 @@ async fn a_panic_becomes_a_500_and_is_logged_on_one_line() {
     );
     assert!(!String::from_utf8(response.body).unwrap().contains("secret"));
     let errors = logged("order_service::error", trace_id);
-    assert_eq!(
-        errors,
-        [format!(
-            r#"handler panicked trace_id={trace_id} panic="a secret\nin a panic""#
-        )]
-    );
+    assert_eq!(errors.len(), 1, "{errors:?}");
+    insta::assert_snapshot!(errors[0], @r#"handler panicked trace_id=00000000000000000000000000000a05 panic="a secret\nin a panic""#);
     assert!(access_line(trace_id).contains("command=stock.put outcome=error status=500"));
 }
 

@@ -153,13 +153,17 @@ fn a_stored_fingerprint_matches_its_own_intent_and_no_other() {
 fn a_fingerprint_of_an_unknown_version_is_neither_match_nor_mismatch() {
     let body = json("{}");
     let intent = intent(Order::SCHEMA, CREATE, &body);
-    for stored in ["v9:00", "V1:00", "", "00", ":"] {
+    let errors = ["v9:00", "V1:00", "", "00", ":"].map(|stored| {
         let unknown: UnknownVersion = intent.matches(stored).expect_err("no such version");
-        assert!(
-            unknown.to_string().contains("newer release"),
-            "{stored}: {unknown}"
-        );
-    }
+        unknown.to_string()
+    });
+    insta::assert_snapshot!(errors.join("\n"), @r#"
+    unknown fingerprint version "v9", written by a newer release; complete the rollout or the rollback
+    unknown fingerprint version "V1", written by a newer release; complete the rollout or the rollback
+    unknown fingerprint version "", written by a newer release; complete the rollout or the rollback
+    unknown fingerprint version "", written by a newer release; complete the rollout or the rollback
+    unknown fingerprint version "", written by a newer release; complete the rollout or the rollback
+    "#);
 }
 
 #[test]
