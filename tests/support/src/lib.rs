@@ -8,6 +8,7 @@ pub mod connectors;
 pub mod database;
 pub mod erp;
 pub mod head;
+pub mod html;
 pub mod http;
 pub mod http1;
 pub mod lossy_proxy;

@@ -32,6 +32,19 @@ pub fn masked(text: impl Display) -> String {
     text
 }
 
+/// The [`masked`] messages of the plain-text log lines that contain `marker`, such as a level or a
+/// field name. Panics if there is none.
+#[track_caller]
+pub fn logged(log: &str, marker: &str) -> String {
+    let messages: Vec<&str> = log
+        .lines()
+        .filter(|line| line.contains(marker))
+        .map(|line| line.split_once("] ").map_or(line, |(_, message)| message))
+        .collect();
+    assert!(!messages.is_empty(), "no '{marker}' in {log}");
+    masked(messages.join("\n"))
+}
+
 /// Runs the body of a `#[db_test]`. Each database's test reaches the same inline snapshots, which
 /// insta would otherwise mistake for a loop.
 #[doc(hidden)]
