@@ -26,12 +26,15 @@ use order_service::db::{Db, Pools, Timestamp};
 use order_service::idempotency::Retention;
 use order_service::issues;
 use order_service::outbox::State;
+use regex::Regex;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use support::checks::{exported, open_sale, posted_invoice};
 use support::db_test;
+use support::html;
 use support::relay::{relay_config, set};
+use support::snapshot::masked;
 use support::world::{TENANT, World};
 
 use crate::desk::balance::highlighted;
@@ -350,23 +353,19 @@ async fn drafts_that_wait_for_one_setting_share_one_issue_and_go_on_once_it_is_m
 
     let operator = Operator::new(&world).await;
     let list = operator.page("/desk/issues").await;
-    assert!(
-        list.contains("at 7 % would be booked to")
-            && list.contains("In the ERP, create a service for 7 %."),
-        "{list}"
-    );
-    assert!(
-        list.contains("<summary>Details for your administrator") && !list.contains("Details: "),
-        "{list}"
-    );
+    assert_snapshot!(html::text(&list, ".issue-text p"), @"
+    Invoices aren't being posted, because revenue from 'SHIPPING' at 7 % would be booked to '8400', which belongs to another rate.
+    Ask your administrator to change the setting described in the details. The service then posts the drafts automatically.
+    ");
+    assert_snapshot!(html::text(&list, ".technical summary"), @"Details for your administrator");
+    assert_snapshot!(html::text(&list, ".technical p"), @"In the ERP, create a service for 7 %. Then choose Check again.");
+    assert!(html::select(&list, "p.technical").is_empty(), "{list}");
     let page = operator.page(&format!("/desk/orders/{}", first.id)).await;
-    for part in [
-        "a missing connection setting",
-        "Checked: total after credits, goods, permission to ship.",
-        "Not checked: tax, net paid.",
-    ] {
-        assert!(page.contains(part), "{part}: {page}");
-    }
+    assert_snapshot!(html::text(&page, "#check p"), @"
+    The invoice stays a draft until you add a missing connection setting.
+    Checked: total after credits, goods, permission to ship. Not checked: tax, net paid.
+    An amount or quantity is checked once both systems report it. Tax is checked after the order is fully invoiced, goods after the delivery is planned, and net paid after the first payment. Payment provider fees, bank statements, dunning and tax returns are never checked.
+    ");
 
     let (db, _) = &mut first.load(None);
     let due = |db: &mut Db| {
@@ -425,10 +424,7 @@ async fn reconcile_resends_lost_money_once(world: World) {
     let mut restored = order.sale();
     money(&mut restored).bookings.clear();
     let report = order.reconcile(&restored, false).await;
-    assert!(
-        report.contains("has lost payment pi_1 (30.00 EUR) and refund 7 (10.00 EUR)"),
-        "{report}"
-    );
+    assert_snapshot!(masked(report), @"The ERP has lost payment pi_1 (30.00 EUR) and refund 7 (10.00 EUR).");
     assert_eq!(world.count("outbox WHERE state = 'waiting'"), 0);
 
     for _ in 0..2 {
@@ -532,9 +528,18 @@ async fn a_refund_of_only_the_tax_posts_nothing_and_is_shown_on_both_sides(world
         .await
         .page(&format!("/desk/orders/{}", order.id))
         .await;
-    for part in ["At 20 %", "4.17 EUR", "Net paid", "are never checked"] {
-        assert!(page.contains(part), "{part}: {page}");
-    }
+    assert_snapshot!(html::text(&page, ".sides tbody tr"), @"
+    Order total | 30.00 EUR | –
+    Credited by refunds | -5.00 EUR | –
+    Invoice INV/1 | – | 30.00 EUR
+    Credit note RINV/1 (draft) | – | -5.00 EUR
+    Total after credits | 25.00 EUR | 25.00 EUR
+    At 20 % differs | 0.00 EUR | 4.17 EUR
+    Total tax differs | 0.00 EUR | 4.17 EUR
+    Net paid | 25.00 EUR | not checked
+    MUG | 3 ordered | 3 to ship
+    ");
+    assert_snapshot!(html::text(&page, "#check .technical p"), @"An amount or quantity is checked once both systems report it. Tax is checked after the order is fully invoiced, goods after the delivery is planned, and net paid after the first payment. Payment provider fees, bank statements, dunning and tax returns are never checked.");
 
     // Staff cancel the draft, reverse the invoice, and write a new one without tax.
     let documents = &mut books(&mut sale).documents;
@@ -900,11 +905,16 @@ async fn reconcile_resends_nothing_unless_exactly_that_amount_is_missing(world: 
     money(&mut cancelled).bookings[0].status = MoneyStatus::Cancelled;
     books(&mut cancelled).documents[1].status = DocumentStatus::Cancelled;
 
+    let mut reports = Vec::new();
     for sale in [typed_in, cancelled] {
         let report = order.reconcile(&sale, true).await;
-        assert!(report.contains("20.00 EUR in the shop"), "{report}");
         assert_eq!(world.count("outbox WHERE state = 'waiting'"), 0, "{report}");
+        reports.push(report);
     }
+    assert_snapshot!(masked(reports.join("\n")), @"
+    The order total after credits is 20.00 EUR in the shop and 26.00 EUR in the ERP. The credit notes are 6.00 EUR short of the refunds. Does the ERP have a credit note for that amount that isn't linked to the sales order? Yes: enter the sales order number as its source document. No: create a credit note for 6.00 EUR with the refund's tax, and enter the sales order number as its source document. The net amount paid is 20.00 EUR in the shop and 18.00 EUR in the ERP. Why is 2.00 EUR missing from the ERP? A payment isn't booked: book 2.00 EUR as an incoming payment whose memo starts with the sales order number. A payment in the ERP is too low, or a payout never happened: reverse the incorrect payment's journal entry, but keep every statement line. If only the amount was wrong, re-enter the payment with the same memo. The customer received a refund that isn't in the shop: enter the refund in the shop without sending the money again. The payment was charged back or never arrived: record the reversal here.
+    The order total after credits is 20.00 EUR in the shop and 30.00 EUR in the ERP. The credit notes are 10.00 EUR short of the refunds. Does the ERP have a credit note for that amount that isn't linked to the sales order? Yes: enter the sales order number as its source document. No: create a credit note for 10.00 EUR with the refund's tax, and enter the sales order number as its source document. The net amount paid is 20.00 EUR in the shop and 0.00 EUR in the ERP. Why is 20.00 EUR missing from the ERP? A payment isn't booked: book 20.00 EUR as an incoming payment whose memo starts with the sales order number. A payment in the ERP is too low, or a payout never happened: reverse the incorrect payment's journal entry, but keep every statement line. If only the amount was wrong, re-enter the payment with the same memo. The customer received a refund that isn't in the shop: enter the refund in the shop without sending the money again. The payment was charged back or never arrived: record the reversal here.
+    ");
     assert_eq!(world.count("order_checks WHERE verdict = 'differs'"), 1);
 }
 
@@ -934,11 +944,17 @@ async fn the_desk_and_the_api_show_net_paid_and_what_is_not_booked_yet(world: Wo
         .await
         .page(&format!("/desk/orders/{}", order.id))
         .await;
-    let net_paid = r#"Net paid</th><td class="number">20.00 EUR</td><td class="number">30.00 EUR"#;
-    assert!(
-        page.contains(net_paid) && page.contains("not booked yet"),
-        "{page}"
-    );
+    assert_snapshot!(html::text(&page, ".sides tbody tr"), @"
+    Order total | 30.00 EUR | –
+    Credited by refunds | -10.00 EUR | –
+    Invoice INV/1 | – | 30.00 EUR
+    Credit note RINV/1 | – | -10.00 EUR
+    Total after credits | 20.00 EUR | 20.00 EUR
+    Payment pi_1 | 30.00 EUR | 30.00 EUR
+    Refund 7 | -10.00 EUR | not booked yet
+    Net paid | 20.00 EUR | 30.00 EUR
+    MUG | 3 ordered | 3 to ship
+    ");
 }
 
 #[db_test(either)]
@@ -951,21 +967,14 @@ async fn the_overview_lists_what_is_not_booked_yet_with_its_age(world: World) {
     assert_eq!(order.check(&order.credited_sale(&refund_id)), "agrees");
 
     let operator = Operator::new(&world).await;
+    let age = Regex::new(r"\| \d{4} ").unwrap();
     for path in ["/desk", "/desk/unbooked"] {
         let page = operator.page(path).await;
-        for text in [
-            "<td>Refund 7</td>",
-            "-10.00 EUR",
-            "2020-01-15T12:00:00",
-            " days</td>",
-        ] {
-            assert!(page.contains(text), "{text}: {page}");
-        }
+        assert!(page.contains("2020-01-15T12:00:00"), "{page}");
+        let row = html::text(&page, ".unbooked tbody tr");
+        let row = age.replace(&row, "| [age] ");
+        assert_snapshot!(masked(row), @"ord_[id] Ada | Refund 7 | card | INV/1 | -10.00 EUR | [time] | [age] days");
     }
-    assert!(
-        operator
-            .page("/desk")
-            .await
-            .contains(">Not everything is booked yet</span>")
-    );
+    let page = operator.page("/desk").await;
+    assert_snapshot!(html::text(&page, "#books header .badge"), @"Not everything is booked yet");
 }

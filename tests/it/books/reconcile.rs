@@ -483,8 +483,6 @@ async fn an_order_of_another_tenant_is_not_known(world: World) {
     create(&shop, "1").await;
     world.shop();
     let (summary, findings, announced) = compare(&world, vec![listed(1)], 10).await;
-    assert_eq!(
-        (announced, summary.extra, findings[0].detail.as_str()),
-        (0, Some(1), "unknown to the service")
-    );
+    assert_eq!((announced, summary.extra), (0, Some(1)));
+    assert_snapshot!(findings[0].detail, @"unknown to the service");
 }

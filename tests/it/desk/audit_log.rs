@@ -1,6 +1,7 @@
 //! The security events of the audit log. Those of people are in `single_sign_on.rs`, and erasures
 //! in `tests/it/orders/erase.rs`.
 
+use insta::assert_snapshot;
 use order_service::access::api_key;
 use reqwest::Method;
 use support::db_test;
@@ -8,7 +9,7 @@ use support::erp::{FakeErp, Step};
 use support::process;
 use support::world::World;
 
-use super::{VIEW_SCOPES, desk_request, signed_in};
+use super::{VIEW_SCOPES, audited, desk_request, signed_in};
 
 /// Runs a CLI command that must succeed, and returns its output.
 fn run(world: &World, command: &str, settings: &[(&str, &str)]) -> String {
@@ -75,50 +76,48 @@ async fn each_security_event_has_an_entry_without_a_secret(world: World) {
         .iter()
         .filter_map(|row| row["entry"].as_str())
         .collect();
-    assert_eq!(
-        entries,
-        [
-            format!("command line: add key till: key {key_id} with orders:read").as_str(),
-            &format!("command line: revoke key till: key {key_id}"),
-            "command line: change connection erp: webhook at 127.0.0.1:1, secret in ORDERS_SECRET_ERP, private addresses allowed",
-            "command line: change connection mail: sandbox",
-            "command line: change connection import:web: woocommerce, secret in ORDERS_SECRET_SHOP",
-            "command line: change connection import:web: paused",
-            "command line: change connection import:web: resumed",
-            "command line: change connection shop:web: none",
-            "command line: change connection stock:: enabled with buffer 0",
-            "command line: change connection stock:: disabled",
-            "command line: change connection Notifications: added ORDERS_SECRET_CHAT, private addresses allowed",
-            "command line: change connection Notifications: removed ORDERS_SECRET_CHAT",
-            &format!(
-                "anna: sign in API key: key {}",
-                id_of_anna.as_str().expect("an id is text")
-            ),
-            "anna: export orders.csv: a search, status accepted",
-            "anna: export differences.csv: no filter",
-            "anna: export unbooked.csv: no filter",
-        ]
-    );
+    let entries = entries
+        .join("\n")
+        .replace(&key_id, "[till]")
+        .replace(id_of_anna.as_str().expect("an id is text"), "[anna]");
+    assert_snapshot!(entries, @"
+    command line: add key till: key [till] with orders:read
+    command line: revoke key till: key [till]
+    command line: change connection erp: webhook at 127.0.0.1:1, secret in ORDERS_SECRET_ERP, private addresses allowed
+    command line: change connection mail: sandbox
+    command line: change connection import:web: woocommerce, secret in ORDERS_SECRET_SHOP
+    command line: change connection import:web: paused
+    command line: change connection import:web: resumed
+    command line: change connection shop:web: none
+    command line: change connection stock:: enabled with buffer 0
+    command line: change connection stock:: disabled
+    command line: change connection Notifications: added ORDERS_SECRET_CHAT, private addresses allowed
+    command line: change connection Notifications: removed ORDERS_SECRET_CHAT
+    anna: sign in API key: key [anna]
+    anna: export orders.csv: a search, status accepted
+    anna: export differences.csv: no filter
+    anna: export unbooked.csv: no filter
+    ");
 
     let page = desk_request(&browser, Method::GET, "/desk/audit-log", &cookie, &[])
         .await
         .expect(200)
         .text();
-    for words in [
-        "Client till",
-        "key added",
-        "key revoked",
-        "Orders from web",
-        "connection changed",
-        "signed in",
-        "exported",
-    ] {
-        assert!(page.contains(words), "{words} is not in {page}");
-    }
-    assert!(
-        !page.contains("Client spy"),
-        "that key belongs to another tenant"
-    );
+    assert_snapshot!(audited(&page), @"
+    API key: signed in
+    Client till: key added
+    Client till: key revoked
+    ERP: connection changed
+    Mail server: connection changed
+    Notifications: connection changed
+    Orders from web: connection changed
+    Stock from the ERP: connection changed
+    Updates to web: connection changed
+    differences.csv: exported
+    orders.csv: exported
+    unbooked.csv: exported
+    ");
+    assert!(!page.contains("spy"), "that key belongs to another tenant");
 
     let stored = format!("{:?}", world.rows("SELECT * FROM audit_log"));
     let webhook_path = world.rows("SELECT path FROM shops")[0]["path"].clone();

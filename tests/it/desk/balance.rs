@@ -1,16 +1,19 @@
 //! An order's balance in the API and at the desk, and the forms that settle it.
 
+use insta::assert_snapshot;
 use order_service::commands::amend_order::AmendOrder;
 use order_service::connections::connection::{Connection, Destination};
 use serde_json::{Value, json};
 use support::db_test;
+use support::html;
 use support::http::{Caller, Response};
 use support::relay::{ManualRelay, connect_sandbox, order, remote, set, submit};
+use support::snapshot::masked;
 use support::woocommerce::{Capture, Woo, inbox, work};
 use support::world::{TENANT, World};
 
-use super::VIEW_SCOPES;
 use super::repairs::{Operator, decisions, values};
+use super::{VIEW_SCOPES, audited};
 
 /// A paid order of three mugs at 10.00, which the sandbox ERP has.
 struct Fixture {
@@ -131,10 +134,8 @@ async fn a_cancelled_order_leads_to_the_refund_in_its_shop_and_keeps_its_forms_c
     let order_id = world.rows("SELECT order_id FROM orders")[0]["order_id"].take();
     let path = format!("/desk/orders/{}", order_id.as_str().expect("an id"));
     for path in ["/desk/issues", &path] {
-        assert_eq!(
-            highlighted(&operator.page(path).await),
-            ["Open in WooCommerce"]
-        );
+        let page = operator.page(path).await;
+        assert_snapshot!(highlighted(&page).join("\n"), @"Open in WooCommerce");
     }
     assert_shows(&operator.page(&path).await, &[r#"<details id="returned">"#]);
 }
@@ -152,21 +153,22 @@ async fn a_further_payment_is_recorded_once_and_releases_the_goods(world: World)
         [&balance["owed"], &balance["stopReason"]],
         ["-20", "underpaid"]
     );
-    assert_shows(
-        &fixture.operator.page("/desk/orders").await,
-        &["Payment due"],
-    );
+    let list = fixture.operator.page("/desk/orders").await;
+    assert_snapshot!(html::text(&list, ".orders .badge"), @"
+    Needs attention
+    Payment due
+    ");
     let page = fixture.page().await;
-    assert_shows(
-        &page,
-        &[
-            "blocked from shipping: its total increased",
-            "Outstanding</dt><dd>20.00 EUR",
-            "#payment",
-        ],
-    );
+    assert_snapshot!(html::text(&page, "#state .notice"), @"This order is blocked from shipping: its total increased after payment, and the balance is unpaid.");
+    assert_snapshot!(html::text(&page, ".totals div"), @"
+    Subtotal | 50.00 EUR
+    Total | 50.00 EUR
+    Paid | 30.00 EUR
+    Outstanding | 20.00 EUR
+    ");
+    assert_shows(&page, &["#payment"]);
     assert_eq!(values(&page, "amount")[0], "20.00");
-    assert_eq!(highlighted(&page), ["Record a further payment"]);
+    assert_snapshot!(highlighted(&page).join("\n"), @"Record a further payment");
 
     fixture
         .record(&page, "too-much", "received", "21")
@@ -196,10 +198,11 @@ async fn a_further_payment_is_recorded_once_and_releases_the_goods(world: World)
     assert_eq!(world.count("outbox WHERE kind = 'payment.received'"), 3);
     assert_eq!(world.count("issues"), 0);
     assert_eq!(decisions(&world), ["record payment"; 2]);
-    assert_shows(
-        &fixture.operator.page("/desk/audit-log").await,
-        &["further payment recorded: 15.00 EUR"],
-    );
+    assert_snapshot!(audited(&fixture.operator.page("/desk/audit-log").await), @"
+    API key: signed in
+    Order 1: further payment recorded: 15.00 EUR
+    Order 1: further payment recorded: 5.00 EUR
+    ");
 }
 
 #[db_test]
@@ -207,14 +210,17 @@ async fn money_returned_outside_the_shop_repays_before_it_credits(world: World) 
     let mut fixture = Fixture::new(&world).await;
     submit::<AmendOrder>(&world, &fixture.order_id, &mugs(1)).await;
     let page = fixture.page().await;
-    assert_shows(
-        &page,
-        &[
-            "Refund due",
-            "Refund due</dt><dd>20.00 EUR",
-            "also refund it in the shop",
-        ],
-    );
+    assert_snapshot!(html::text(&page, ".badges .badge"), @"
+    Needs attention
+    Refund due
+    ");
+    assert_snapshot!(html::text(&page, ".totals div"), @"
+    Subtotal | 10.00 EUR
+    Total | 10.00 EUR
+    Paid | 30.00 EUR
+    Refund due | 20.00 EUR
+    ");
+    assert_snapshot!(html::text(&page, "#returned .notice"), @"Don't also refund it in the shop, or it will be counted twice.");
     assert_shows(
         &fixture.operator.page("/desk/issues").await,
         &[&format!("{}#returned", fixture.order_id)],
@@ -248,18 +254,29 @@ async fn money_returned_outside_the_shop_repays_before_it_credits(world: World) 
         [&refund["creditedAmount"], &refund["repaidAmount"]],
         ["2", "20"]
     );
-    assert_shows(
-        &fixture.operator.page("/desk/orders").await,
-        &["Partly refunded"],
-    );
+    let list = fixture.operator.page("/desk/orders").await;
+    assert_snapshot!(html::text(&list, ".orders td.quiet"), @"
+    Partly refunded
+    SANDBOX-1F01DA37
+    web
+    [time]
+    ");
     let page = fixture.page().await;
-    assert_shows(
-        &page,
-        &[
-            "Total after credits</dt><dd>8.00 EUR",
-            "20.00 EUR of this refund returns",
-        ],
-    );
+    assert_snapshot!(html::text(&page, ".totals div"), @"
+    Subtotal | 10.00 EUR
+    Total | 10.00 EUR
+    Credited | -2.00 EUR
+    Total after credits | 8.00 EUR
+    Paid | 30.00 EUR
+    Refunded | -22.00 EUR
+    Net paid | 8.00 EUR
+    Outstanding | 0.00 EUR
+    ");
+    assert_snapshot!(masked(html::text(&page, "#content .rows li")), @"
+    Payment [time] card, pi_1 30.00 EUR
+    Refund [time] Returned outside the shop: bacs 20.00 EUR of this refund returns an overpayment and doesn't get a credit note. -22.00 EUR
+    Refunded by bank transfer or in cash. Specify how it was refunded… Returned by the payment provider Returned by bank or in cash Not returned
+    ");
 
     fixture.operator = Operator::with(&world, VIEW_SCOPES).await;
     assert!(!fixture.page().await.contains("/money"));
@@ -295,14 +312,14 @@ async fn a_transfer_that_never_came_leaves_the_order_unpaid_until_the_shop_marks
             .to_owned(),
     };
     let page = fixture.page().await;
-    assert_shows(
-        &page,
-        &[
-            "No, the money never arrived",
-            "#withdrawal",
-            "Withdraw the payment",
-        ],
-    );
+    assert_snapshot!(html::text(&page, ".choices li"), @"
+    Yes: record the reversal here and don't issue a refund.
+    No, the money never arrived: withdraw the payment here, which makes the order unpaid again.
+    No, and the order should be delivered: resume the order in WooCommerce.
+    No, and it shouldn't be delivered: cancel the order.
+    ");
+    assert_shows(&page, &["#withdrawal"]);
+    assert_snapshot!(html::text(&page, "#withdrawal button"), @"Withdraw the payment");
     let total = values(&page, "netPaid")[0];
     fixture
         .record(&page, "never", "never_came", total)
@@ -324,10 +341,9 @@ async fn a_transfer_that_never_came_leaves_the_order_unpaid_until_the_shop_marks
         (0, 1)
     );
     let page = fixture.page().await;
-    assert!(
-        page.contains("unpaid and on hold") && !page.contains("Disputed"),
-        "{page}"
-    );
+    assert_snapshot!(html::text(&page, "#state .heading p"), @"The ERP has it as SANDBOX-1D2B89C7 · since [time] · Unpaid · Not shipped · In WooCommerce: on-hold");
+    assert_snapshot!(html::text(&page, ".badges .badge"), @"On hold");
+    assert_snapshot!(html::text(&page, "#state .notice"), @"This order is blocked from shipping: it's unpaid and on hold in the shop.");
 
     save(13, "processing").await;
     save(14, "processing").await;
@@ -376,20 +392,32 @@ async fn a_chargeback_stops_the_goods_until_a_further_payment(world: World) {
     assert_eq!(fields, ["30", "30", "0", "-30", "payment_reversed"]);
     assert_eq!(world.count("outbox WHERE kind = 'payment.reversed'"), 1);
     let page = fixture.page().await;
-    assert_shows(
-        &page,
-        &[
-            "Payment reversed: 30.00 EUR",
-            "Reversed</dt><dd>-30.00 EUR",
-            "owes money again (30.00 EUR)",
-        ],
-    );
+    assert_snapshot!(html::text(&page, "#history strong"), @"
+    Order received
+    Paid: 30.00 EUR
+    The ERP received the order
+    The ERP received the payment
+    Payment or refund entered at the desk
+    Payment reversed: 30.00 EUR
+    Waiting to send the payment reversal to the ERP
+    ");
+    assert_snapshot!(masked(html::text(&page, "#content .rows li")), @"
+    Payment [time] card, pi_1 30.00 EUR
+    Reversal [time] dp_1, Ms Lovelace disputes it -30.00 EUR
+    ");
+    assert_snapshot!(html::text(&page, ".totals div"), @"
+    Subtotal | 30.00 EUR
+    Total | 30.00 EUR
+    Paid | 30.00 EUR
+    Reversed | -30.00 EUR
+    Net paid | 0.00 EUR
+    Outstanding | 30.00 EUR
+    ");
+    assert_snapshot!(html::text(&page, ".issue-text p strong"), @"A payment was reversed, so the customer owes money again (30.00 EUR).");
 
     for page in [&page, &fixture.operator.page("/desk/orders").await] {
-        assert!(
-            page.contains(r#"badge bad">Disputed<"#) && !page.contains(r#"badge good">"#),
-            "{page}"
-        );
+        assert_snapshot!(html::text(page, ".badge.bad"), @"Disputed");
+        assert!(html::select(page, ".badge.good").is_empty(), "{page}");
     }
 
     fixture
@@ -447,20 +475,24 @@ async fn a_chargeback_stops_the_goods_until_a_further_payment(world: World) {
 async fn the_form_of_a_chargeback_says_who_books_it(world: World) {
     let fixture = Fixture::new(&world).await;
 
-    for (kind, options, expected) in [
-        (
-            "webhook",
-            r#"{"accepts":"payment.reversed"}"#,
-            "The service sends the reversal",
-        ),
-        ("webhook", "{}", "You need to book it in the ERP"),
-        ("odoo", "{}", "You need to book it in the ERP"),
+    let mut explanations = Vec::new();
+    for (kind, options) in [
+        ("webhook", r#"{"accepts":"payment.reversed"}"#),
+        ("webhook", "{}"),
+        ("odoo", "{}"),
     ] {
         world.database().execute(&format!(
             "UPDATE connections SET kind = '{kind}', options = '{options}'"
         ));
-        assert_shows(&fixture.page().await, &[expected]);
+        let page = fixture.page().await;
+        let explanation = html::plain(html::select(&page, "#reversal p")[0]);
+        explanations.push(format!("{kind} {options} => {explanation}"));
     }
+    assert_snapshot!(explanations.join("\n"), @r#"
+    webhook {"accepts":"payment.reversed"} => Use this form for a chargeback, a bounced direct debit or a further payment that was recorded by mistake. The customer will owe the amount again, and any unshipped goods will be held back. The service sends the reversal to the ERP, so don't book it there by hand.
+    webhook {} => Use this form for a chargeback, a bounced direct debit or a further payment that was recorded by mistake. The customer will owe the amount again, and any unshipped goods will be held back. The service won't book this reversal. You need to book it in the ERP by hand.
+    odoo {} => Use this form for a chargeback, a bounced direct debit or a further payment that was recorded by mistake. The customer will owe the amount again, and any unshipped goods will be held back. The service won't book this reversal. You need to book it in the ERP by hand.
+    "#);
 }
 
 #[db_test]
@@ -497,7 +529,12 @@ async fn money_that_is_returned_later_belongs_to_its_refund(world: World) {
         .record(&page, "unanswered", "returned", "9")
         .await
         .expect(409);
-    assert_shows(&rejected.text(), &["known yet how refund"]);
+    assert_snapshot!(masked(html::text(&rejected.text(), "main p")), @"
+    It isn't known yet how refund ref_[id] was paid. Enter that first, under 'Payments and refunds'. If this is the same money, don't record anything else.
+    Go back and reload the page to see the current state.
+    Back to the desk
+    Trace ID [id]
+    ");
     assert_eq!(world.count("refunds"), 1);
     fixture
         .operator
@@ -507,7 +544,8 @@ async fn money_that_is_returned_later_belongs_to_its_refund(world: World) {
 
     let page = fixture.page().await;
     assert_eq!(values(&page, "answer"), ["dashboard", "bank", "never"]);
-    assert_shows(&page, &["Payout of ref_", "<del>9.00 EUR</del>"]);
+    assert_snapshot!(masked(html::text(&page, ".changes tbody tr")), @"Payout of ref_[id] | 9.00 EUR | 0.00 EUR");
+    assert_shows(&page, &["<del>9.00 EUR</del>"]);
     assert_eq!(fixture.balance().await["owed"], "9");
 
     fixture
@@ -547,10 +585,10 @@ async fn a_question_has_a_button_for_each_answer_and_none_that_closes_it(world: 
     ];
     fixture.operator.post(&path, &form).await.expect(303);
     assert_eq!(world.count("issues WHERE state = 'open'"), 0);
-    assert_shows(
-        &fixture.operator.page("/desk/audit-log").await,
-        &["question answered: It will not be returned"],
-    );
+    assert_snapshot!(audited(&fixture.operator.page("/desk/audit-log").await), @"
+    API key: signed in
+    Order 1: question answered: It will not be returned
+    ");
 }
 
 #[db_test]
@@ -563,13 +601,10 @@ async fn a_payment_that_was_reported_twice_is_taken_back_with_one_button(world: 
         .await
         .expect(201);
     let issues = fixture.operator.page("/desk/issues").await;
-    assert_shows(
-        &issues,
-        &[
-            "The additional payment ch_1 (30.00 EUR)",
-            "Did the money really arrive twice?",
-        ],
-    );
+    assert_snapshot!(html::text(&issues, ".issue-text p"), @"
+    The additional payment ch_1 (30.00 EUR) means that the customer has paid more than the order total.
+    Its sales order in the ERP is SANDBOX-1F01DA37. The shop may have reported the same payment twice, so don't refund anything yet. Check the order's payments with your payment provider or bank. Did the money really arrive twice?
+    ");
     assert_eq!(values(&issues, "answer"), ["twice", "only_once"]);
 
     let path = format!("/desk/issues/{}/resolve", values(&issues, "issue")[0]);
@@ -580,10 +615,22 @@ async fn a_payment_that_was_reported_twice_is_taken_back_with_one_button(world: 
     ];
     fixture.operator.post(&path, &form).await.expect(303);
 
-    assert_shows(
-        &fixture.page().await,
-        &["Payment reversed: 30.00 EUR", "has arrived only once"],
-    );
+    let page = fixture.page().await;
+    assert_snapshot!(html::text(&page, "#history strong"), @"
+    Order received
+    Paid: 30.00 EUR
+    The ERP received the order
+    The ERP received the payment
+    Paid: 30.00 EUR
+    Waiting to send the payment to the ERP
+    Payment reversed: 30.00 EUR
+    Waiting to send the payment reversal to the ERP
+    ");
+    assert_snapshot!(masked(html::text(&page, "#content .rows li")), @"
+    Payment [time] card, pi_1 30.00 EUR
+    Payment [time] card, ch_1 30.00 EUR
+    Reversal [time] duplicate-pay_[id], The money was reported twice, and has arrived only once. -30.00 EUR
+    ");
     assert_eq!(fixture.balance().await["netPaid"], "30");
     assert_eq!(world.count("issues WHERE state = 'open'"), 0);
 }
@@ -602,11 +649,12 @@ async fn closing_another_issue_of_the_order_accepts_no_underpayment(world: World
              FROM issues WHERE code = 'payment_due'"
         ));
         let form = format!("/desk/issues/{issue_id}/resolve");
-        assert_shows(
-            &fixture.operator.page("/desk/issues").await,
-            &["2 issues need attention", &form],
-        );
-        assert_shows(&fixture.page().await, &["Done: ship unpaid", &form]);
+        let issues = fixture.operator.page("/desk/issues").await;
+        assert_snapshot!(html::text(&issues, "h1"), @"2 issues need attention");
+        assert_shows(&issues, &[&form]);
+        let page = fixture.page().await;
+        assert_shows(&page, &[&form]);
+        assert_snapshot!(html::text(&page, "#cases button.danger"), @"Done: ship unpaid");
 
         if way == "button" {
             fixture
@@ -651,7 +699,15 @@ async fn the_history_says_what_an_edit_has_changed_and_tells_a_hold_from_its_end
         .post(&hold, "web:1:hold-2:1", &json!({"onHold": true}))
         .await
         .expect(200);
-    assert!(!fixture.page().await.contains("Resumed"));
+    let page = fixture.page().await;
+    assert_snapshot!(html::text(&page, "#history strong"), @"
+    Order received
+    Paid: 30.00 EUR
+    The ERP received the order
+    The ERP received the payment
+    Put on hold in the shop
+    Waiting to send the hold to the ERP
+    ");
 
     fixture
         .shop
@@ -659,12 +715,19 @@ async fn the_history_says_what_an_edit_has_changed_and_tells_a_hold_from_its_end
         .await
         .expect(200);
     submit::<AmendOrder>(&world, &fixture.order_id, &mugs(5)).await;
-    let entries = [
-        "<strong>Put on hold in the shop",
-        "<strong>Resumed in the shop",
-        "5 of &#39;MUG&#39; instead of 3",
-    ];
-    assert_shows(&fixture.page().await, &entries);
+    let page = fixture.page().await;
+    assert_snapshot!(masked(html::text(&page, "#history li")), @"
+    Order received by shop [time]
+    Paid: 30.00 EUR by shop card, pi_1 [time]
+    The ERP received the order View the message [time]
+    The ERP received the payment View the message [time]
+    Put on hold in the shop by shop [time]
+    Waiting to send the hold to the ERP View the message [time]
+    Resumed in the shop by shop [time]
+    Waiting to send the release to the ERP View the message [time]
+    Order changed by web 5 of 'MUG' instead of 3; the customer pays 50.00 EUR instead of 30.00 EUR. [time]
+    Waiting to send the change to the ERP View the message [time]
+    ");
 }
 
 #[db_test]
@@ -672,7 +735,7 @@ async fn shipping_unpaid_is_a_decision_of_its_own(world: World) {
     let fixture = Fixture::new(&world).await;
     submit::<AmendOrder>(&world, &fixture.order_id, &mugs(5)).await;
     let issues = fixture.operator.page("/desk/issues").await;
-    assert_shows(&issues, &["Done: ship unpaid"]);
+    assert_snapshot!(html::text(&issues, ".tools summary"), @"Done: ship unpaid…");
     let issue_id = values(&issues, "issue")[0];
     let bulk = [("action", "close"), ("issue", issue_id), ("reason", "tidy")];
     fixture
@@ -708,11 +771,12 @@ async fn an_order_that_has_shipped_is_not_offered_to_ship_unpaid(world: World) {
         .expect(201);
 
     let page = fixture.page().await;
-    assert_shows(
-        &page,
-        &["the difference is unpaid", "Reason for closing unpaid"],
-    );
-    assert!(!page.contains("ship unpaid"), "{page}");
+    assert_snapshot!(html::text(&page, ".issue-text p"), @"
+    The order total increased after payment, and the difference is unpaid (20.00 EUR).
+    The goods have already shipped. Collect the remaining balance and record it as an additional payment. If you aren't going to collect it, choose Done. Its sales order in the ERP is SANDBOX-1F01DA37.
+    Record a further payment
+    ");
+    assert_snapshot!(html::text(&page, "#cases .tools"), @"Check again Done… Reason for closing unpaid Done");
 }
 
 #[db_test]
@@ -727,7 +791,7 @@ async fn a_refund_after_a_part_has_shipped_is_a_question_whose_answer_ships_the_
         .await
         .expect(201);
     assert_eq!(fixture.balance().await["items"][0]["open"], "1");
-    assert!(!fixture.page().await.contains("ship the remaining units"));
+    assert!(html::select(&fixture.page().await, "#state .notice.info").is_empty());
 
     let refund =
         json!({"orderId": fixture.order_id, "amount": 10, "currency": "EUR", "items": items(1)});
@@ -742,16 +806,16 @@ async fn a_refund_after_a_part_has_shipped_is_a_question_whose_answer_ships_the_
     });
     assert_eq!(fixture.balance().await["items"], json!([line]));
     let page = fixture.page().await;
-    assert_shows(
-        &page,
-        &[
-            "For delivered goods: ship the rest",
-            "2 shipped",
-            "1 credited",
-        ],
-    );
+    assert_snapshot!(html::text(&page, "#cases button"), @"
+    For delivered goods: ship the rest
+    For goods that haven't shipped
+    ");
+    assert_snapshot!(html::text(&page, ".lines td.number span"), @"
+    2 shipped
+    1 credited
+    ");
     assert!(
-        !page.contains("The service assumed"),
+        html::select(&page, "#state .notice.info").is_empty(),
         "the question replaces the notice: {page}"
     );
 

@@ -1,14 +1,17 @@
 //! Verdicts and debts, as the desk, the API and the metrics report them.
 
+use insta::assert_snapshot;
 use order_service::commands::amend_order::AmendOrder;
 use order_service::orders::verdicts::{self, VerdictCounts};
 use order_service_server::gauges;
 use serde_json::json;
 use support::checks::{check, exported};
 use support::db_test;
+use support::html;
 use support::relay::submit;
 use support::world::{TENANT, World};
 
+use super::audited;
 use super::balance::assert_shows;
 use super::repairs::{Operator, values};
 use crate::db::migrations::complete_orders;
@@ -83,19 +86,15 @@ async fn verdicts_are_shown_counted_and_filtered(world: World) {
         .await;
     assert!(list.contains("Ada") && !list.contains("Bob"), "{list}");
     let page = operator.page(&format!("/desk/orders/{old}")).await;
-    assert_shows(
-        &page,
-        &[
-            "Invoice INV/1 issued: 27.00 EUR",
-            r#"30.00 EUR</td><td class="number">27.00 EUR"#,
-            "3 to ship",
-            "checked <time",
-        ],
-    );
-    assert_shows(
-        &page,
-        &[r#"Order total</th><td class="number">30.00 EUR</td><td class="number">–<"#],
-    );
+    assert_snapshot!(html::text(&page, "li.booked"), @"Invoice INV/1 issued: 27.00 EUR");
+    assert_snapshot!(html::text(&page, "#check h2"), @"Shop and Odoo checked [time]");
+    assert_snapshot!(html::text(&page, ".sides tbody tr"), @"
+    Order total | 30.00 EUR | –
+    Invoice INV/1 | – | 27.00 EUR
+    Total after credits differs | 30.00 EUR | 27.00 EUR
+    Net paid | 0.00 EUR | not checked
+    MUG | 3 ordered | 3 to ship
+    ");
     let path = format!("/v1/orders/{old}/check");
     let body = world.shop().get(&path).await.expect(200).json();
     assert_eq!(
@@ -107,18 +106,19 @@ async fn verdicts_are_shown_counted_and_filtered(world: World) {
         .get(&path)
         .await
         .expect(404);
-    assert_shows(&operator.page("/desk").await, &[">No</span>"]);
+    let page = operator.page("/desk").await;
+    assert_snapshot!(html::text(&page, "#books header .badge"), @"No");
 
     check(&world, &old, "INV/1", "30");
     check(&world, &new, "INV/3", "30");
-    assert_shows(&operator.page("/desk").await, &[">Yes</span>"]);
+    let page = operator.page("/desk").await;
+    assert_snapshot!(html::text(&page, "#books header .badge"), @"Yes");
     world
         .database()
         .execute("UPDATE connections SET poll_error = 'no access', poll_failures = 3");
-    assert_shows(
-        &operator.page("/desk").await,
-        &[">Unknown</span>", "reading from the ERP at the moment"],
-    );
+    let page = operator.page("/desk").await;
+    assert_snapshot!(html::text(&page, "#books header .badge"), @"Unknown");
+    assert_snapshot!(html::text(&page, "#books .notice"), @"The service isn't reading from the ERP at the moment, so these results may be out of date. View connections");
     for kind in ["tryton", "webhook", "none"] {
         world
             .database()
@@ -131,18 +131,13 @@ async fn verdicts_are_shown_counted_and_filtered(world: World) {
             }
         );
         assert_lists(&world, "verdict=agrees", &[]).await;
+        let overview = operator.page("/desk").await;
         assert!(
-            !operator
-                .page("/desk")
-                .await
-                .contains("Are the books right?")
+            html::select(&overview, ".verdicts").is_empty(),
+            "{overview}"
         );
-        assert!(
-            !operator
-                .page(&format!("/desk/orders/{old}"))
-                .await
-                .contains("Shop and ERP")
-        );
+        let page = operator.page(&format!("/desk/orders/{old}")).await;
+        assert!(html::select(&page, "#check section").is_empty(), "{page}");
         assert_eq!(
             world.shop().get(&path).await.expect(200).json()["verdict"],
             "not_checked"
@@ -157,13 +152,16 @@ async fn a_difference_is_accepted_with_a_reason_and_stays_in_the_export(world: W
     check(&world, &right, "INV/2", "30");
     let operator = Operator::new(&world).await;
     let page = operator.page("/desk/issues").await;
-    assert_shows(&page, &["Accept the difference", "Check again"]);
+    assert_snapshot!(html::text(&page, ".tools button"), @"
+    Check again
+    Accept the difference
+    ");
     let issue_id = values(&page, "issue")[0];
     let preview = operator
         .post("/desk/issues", &[("action", "close"), ("issue", issue_id)])
         .await
         .expect(200);
-    assert_shows(&preview.text(), &["Accept 1 difference?"]);
+    assert_snapshot!(html::text(&preview.text(), "h1"), @"Accept 1 difference?");
 
     let path = format!("/desk/issues/{issue_id}/resolve");
     operator
@@ -184,10 +182,9 @@ async fn a_difference_is_accepted_with_a_reason_and_stays_in_the_export(world: W
         .await
         .expect(303);
     check(&world, &order_id, "INV/1", "27.5");
-    assert_shows(
-        &operator.page(&format!("/desk/orders/{order_id}")).await,
-        &["accepted by anna: @Eva agreed"],
-    );
+    let page = operator.page(&format!("/desk/orders/{order_id}")).await;
+    let decision = html::select(&page, "#check p").pop().expect(&page);
+    assert_snapshot!(html::plain(decision), @"Difference accepted by anna: @Eva agreed");
 
     let export = operator.page("/desk/differences.csv?from=2020-01-01").await;
     assert_eq!(export.lines().count(), 2, "{export}");
@@ -249,10 +246,11 @@ async fn a_difference_and_a_refund_that_is_due_are_closed_separately(world: Worl
             [json!({"code": left})]
         );
     }
-    assert_shows(
-        &operator.page("/desk/audit-log").await,
-        &["difference accepted"],
-    );
+    assert_snapshot!(audited(&operator.page("/desk/audit-log").await), @"
+    API key: signed in
+    Order ord_[id]: difference accepted
+    ord_[id] of: handled manually
+    ");
 }
 
 #[db_test]

@@ -4,13 +4,16 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use insta::assert_snapshot;
 use order_service::connections::connection::{Connection, Destination};
 use serde_json::json;
 use support::db_test;
 use support::erp::{FakeErp, Step};
+use support::html;
 use support::orders::with;
 use support::process;
 use support::relay::{FAST, ManualRelay, SECRET, create, remote, set, shop_with};
+use support::snapshot::masked;
 use support::wait::eventually;
 use support::world::{TENANT, World};
 
@@ -32,53 +35,34 @@ async fn retries_that_healed_are_one_entry_which_leads_to_each_attempt(world: Wo
     let (order_id, _) = create(&shop, "1").await;
     let order_page = format!("/desk/orders/{order_id}");
 
-    assert_shows(
-        &page_at(&world, &order_page).await,
-        &[
-            "Waiting to send the order to the ERP",
-            &page_of_export(&world),
-        ],
-    );
+    let page = page_at(&world, &order_page).await;
+    assert_snapshot!(masked(html::text(&page, "#history li")), @"
+    Order received by shop [time]
+    Waiting to send the order to the ERP View the message [time]
+    ");
+    assert_shows(&page, &[&page_of_export(&world)]);
 
     relay.step().await;
-    assert_shows(
-        &page_at(&world, &order_page).await,
-        &[
-            r#"class="retrying""#,
-            "Sending the order to the ERP",
-            "returned 503",
-        ],
-    );
+    let page = page_at(&world, &order_page).await;
+    assert_snapshot!(masked(html::text(&page, "#history li.retrying")), @"Sending the order to the ERP View the message The ERP returned 503: the ERP's own words. [time]");
 
     relay.drain(&world).await;
     let page = page_at(&world, &order_page).await;
-    assert_shows(
-        &page,
-        &[
-            "The ERP received the order",
-            "After 3 attempts.",
-            &page_of_export(&world),
-        ],
-    );
+    assert_snapshot!(masked(html::text(&page, "#history li")), @"
+    Order received by shop [time]
+    The ERP received the order View the message After 3 attempts. [time]
+    ");
+    assert_shows(&page, &[&page_of_export(&world)]);
     assert_eq!(page.matches("/desk/messages/").count(), 1, "{page}");
-    assert!(
-        !page.contains("returned 503") && !page.contains(r#"class="failed""#),
-        "{page}"
-    );
+    assert!(!page.contains(r#"class="failed""#), "{page}");
 
     let page = page_at(&world, &page_of_export(&world)).await;
-    assert_shows(
-        &page,
-        &[
-            "Attempt 1",
-            "Attempt 3",
-            ">Unavailable<",
-            ">Delivered<",
-            "returned 503",
-            "order.created",
-            "cus_123",
-        ],
-    );
+    assert_snapshot!(masked(html::text(&page, ".attempts li")), @"
+    Attempt 3 Delivered Accepted by the ERP. [time]
+    Attempt 2 Unavailable The ERP returned 503: the ERP's own words. [time]
+    Attempt 1 Unavailable The ERP returned 503: the ERP's own words. [time]
+    ");
+    assert_shows(&page, &["order.created", "cus_123"]);
     assert!(!page.contains(&erp.url()), "{page}");
 }
 
@@ -97,10 +81,8 @@ async fn erase_covers_the_page_of_a_message(world: World) {
         ["orderId", "operationId"].map(|name| created[name].as_str().expect("an id"));
     relay.drain(&world).await;
     let order_page = format!("/desk/orders/{order_id}");
-    assert_shows(
-        &page_at(&world, &order_page).await,
-        &[r#"class="failed""#, "The ERP rejected the order"],
-    );
+    let page = page_at(&world, &order_page).await;
+    assert_snapshot!(html::text(&page, "#history .failed strong"), @"The ERP rejected the order");
     assert_shows(
         &page_at(&world, "/desk/issues").await,
         &["Zuzana is blocked.</strong></p>"],
@@ -134,7 +116,8 @@ async fn erase_covers_the_page_of_a_message(world: World) {
     assert!(output.status.success(), "{output:?}");
 
     let page = page_at(&world, &page_of_export(&world)).await;
-    assert_shows(&page, &["was erased", "Attempt 1", ">Rejected<"]);
+    assert_snapshot!(html::text(&page, "#message .notice"), @"The order's personal data was erased [time], along with the content and error details of the messages that it had at the time.");
+    assert_snapshot!(masked(html::text(&page, ".attempts li")), @"Attempt 1 Rejected [time]");
     assert!(!page.contains("Zuzana"), "{page}");
     assert!(!page_at(&world, &order_page).await.contains("Zuzana"));
 }

@@ -1,18 +1,22 @@
 //! The desk over HTTP: sessions, CSRF protection, escaping and page content. Browser tests are in
 //! `tests/e2e/desk`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use insta::assert_snapshot;
 use reqwest::{Method, RequestBuilder};
 use serde_json::json;
 
 use support::db_test;
 use support::erp::{FakeErp, Step};
+use support::html;
 use support::http::{Caller, Response, send};
 use support::orders::{smallest, with};
 use support::proxy::{Mode, Proxy};
 use support::relay::{ManualRelay, connect, create, shop_with};
+use support::snapshot::masked;
 use support::transaction::{OpenTransaction, until_waiting};
 use support::wait::eventually;
 use support::world::{CLIENT, TENANT, World};
@@ -93,6 +97,19 @@ pub async fn page_at(world: &World, path: &str) -> String {
         .await
         .expect(200)
         .text()
+}
+
+/// The subject and action of the audit log's entries, sorted and without repetitions.
+fn audited(page: &str) -> String {
+    let entries: BTreeSet<String> = html::select(page, "#audit-log tbody tr")
+        .into_iter()
+        .map(|row| {
+            let cells = html::select(row, "td");
+            let [subject, action] = [cells[0], cells[1]].map(html::plain);
+            masked(format!("{subject}: {action}"))
+        })
+        .collect();
+    Vec::from_iter(entries).join("\n")
 }
 
 async fn status(browser: &Caller, cookie: &str) -> u16 {
@@ -295,12 +312,18 @@ async fn sign_in_fails_if_a_proxy_rewrites_host(world: World) {
         .anonymous()
         .request(Method::POST, "/desk/sign-out")
         .header("Origin", "https://orders.example");
-    for page in [
-        answer.text(),
-        send(filled(sign_out, &form)).await.expect(403).text(),
-    ] {
-        assert!(page.contains("Host") && !page.contains("scope"), "{page}");
-    }
+    let refused = send(filled(sign_out, &form)).await.expect(403).text();
+    assert_snapshot!(masked(html::text(&answer.text(), "main p")), @"
+    Cross-origin form submissions are not allowed. If there is a proxy, it must forward the 'Host' header unchanged.
+    Create a key for each user with order-service key add. You stay signed in for 12 hours.
+    Trace ID [id]
+    ");
+    assert_snapshot!(masked(html::text(&refused, "main p")), @"
+    Cross-origin form submissions are not allowed. If there is a proxy, it must forward the 'Host' header unchanged.
+    If you should be able to do this, show this page to your administrator.
+    Back to the desk
+    Trace ID [id]
+    ");
     assert_eq!(world.count("desk_sessions"), 0);
 }
 
@@ -375,26 +398,20 @@ async fn sign_in_returns_to_the_requested_page(world: World) {
 
 #[db_test(either)]
 async fn sign_in_requires_a_valid_key_with_view_scopes(world: World) {
-    for (key, words) in [
-        (
-            world
-                .caller(TENANT, CLIENT, &["orders:read"])
-                .api_key()
-                .map(str::to_owned),
-            "operations:read",
-        ),
-        (Some("osk_0".to_owned()), "unknown, revoked or expired"),
-    ] {
-        let form = [("key", key.as_deref().expect("it was just made"))];
+    let reader = world.caller(TENANT, CLIENT, &["orders:read"]);
+    let mut errors = Vec::new();
+    for key in [reader.api_key().expect("it was just made"), "osk_0"] {
+        let form = [("key", key)];
         let answer = desk_request(&world.anonymous(), Method::POST, "/desk/sign-in", "", &form)
             .await
             .expect(403);
-        assert!(
-            answer.text().contains(words) && answer.header("set-cookie").is_none(),
-            "{}",
-            answer.text()
-        );
+        assert_eq!(answer.header("set-cookie"), None);
+        errors.push(html::text(&answer.text(), ".notice.bad"));
     }
+    assert_snapshot!(errors.join("\n"), @"
+    The API key lacks the scope 'operations:read'.
+    The API key is unknown, revoked or expired.
+    ");
     assert_eq!(world.count("desk_sessions"), 0);
 }
 
@@ -568,11 +585,8 @@ async fn issue_pages_are_shorter_when_orders_are_large_in_matrix(world: World) {
         ));
     };
     pad();
-    assert!(
-        page_at(&world, "/desk/issues")
-            .await
-            .contains("Showing the newest 2.")
-    );
+    let page = page_at(&world, "/desk/issues").await;
+    assert_snapshot!(html::text(&page, ".heading p"), @"Showing the newest 2. You can view issues. To resolve them, you need the operator role or a key with the operations:manage scope.");
     let reader = world.caller(TENANT, "reader", &["operations:read"]);
     let first = reader.get("/v1/issues").await.expect(200).json();
     let rest = reader
@@ -620,7 +634,7 @@ async fn a_later_page_leads_back_to_the_newest(world: World) {
                 .text(),
         );
     }
-    let newest = r#"<a href="/desk/orders?status=accepted">Newest</a>"#;
+    let newest = r#"<a href="/desk/orders?status=accepted">"#;
     assert_eq!(
         [read[0].contains(newest), read[1].contains(newest)],
         [false, true],
@@ -695,12 +709,8 @@ async fn a_shop_issue_is_shown_and_resolved(world: World) {
         .await
         .expect(200)
         .text();
-    for words in [
-        "1 issue needs attention",
-        "1042",
-        "Refunded &#60;5&#62;",
-        "/desk/issues/iss_1/resolve",
-    ] {
+    assert_snapshot!(html::text(&page, "h1"), @"1 issue needs attention");
+    for words in ["1042", "Refunded &#60;5&#62;", "/desk/issues/iss_1/resolve"] {
         assert!(page.contains(words), "{words} is not in {page}");
     }
     let form = [
@@ -723,15 +733,16 @@ async fn a_shop_issue_is_shown_and_resolved(world: World) {
         .await
         .expect(200)
         .text();
-    assert!(page.contains("Nothing needs attention."), "{page}");
+    assert_snapshot!(html::text(&page, "h1"), @"Nothing needs attention.");
     let audit_log = desk_request(&browser, Method::GET, "/desk/audit-log", &cookie, &[])
         .await
         .expect(200)
         .text();
-    assert!(
-        audit_log.contains("handled manually") && audit_log.contains("credit note 118"),
-        "{audit_log}"
-    );
+    assert!(audit_log.contains("credit note 118"), "{audit_log}");
+    assert_snapshot!(audited(&audit_log), @"
+    1042 of web: handled manually
+    API key: signed in
+    ");
 }
 
 #[db_test(either)]

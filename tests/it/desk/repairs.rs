@@ -1,18 +1,21 @@
 //! The desk's repairs: mappings, addresses, confirmed retries, bulk actions and pauses.
 
+use insta::assert_snapshot;
 use order_service::connections::connection::{Connection, Destination};
 use reqwest::Method;
 use serde_json::{Value, json};
 use support::db_test;
 use support::erp::{FakeErp, Step};
+use support::html;
 use support::http::{Caller, Response};
 use support::odoo::{FakeOdoo, OPTIONS};
 use support::relay::{
     FAST, ManualRelay, SECRET, create, end_settle_window, order, remote, set, shop_with,
 };
+use support::snapshot::masked;
 use support::world::{TENANT, World};
 
-use super::{VIEW_SCOPES, desk_request, signed_in};
+use super::{VIEW_SCOPES, audited, desk_request, signed_in};
 
 const ALL_SCOPES: &[&str] = &[
     "orders:read",
@@ -128,12 +131,8 @@ async fn the_mapping_of_a_variant_or_of_its_sku_covers_no_other_variant(world: W
         relay.drain(&world).await;
         assert_eq!(order(&shop, &order_id).await["status"], status, "{id}");
     }
-    assert!(
-        operator
-            .page("/desk/issues")
-            .await
-            .contains("needs a product for variant 2 of SHIRT")
-    );
+    let page = operator.page("/desk/issues").await;
+    assert_snapshot!(html::text(&page, ".group h2"), @"Odoo needs a product for variant 2 of SHIRT 1 issue");
 
     // The ERP has the code TEE, but the operator has replaced it.
     operator
@@ -150,12 +149,11 @@ async fn the_mapping_of_a_variant_or_of_its_sku_covers_no_other_variant(world: W
     )
     .await;
     relay.drain(&world).await;
-    assert!(
-        operator
-            .page("/desk/issues")
-            .await
-            .contains("needs a product for variant 4 of TEE")
-    );
+    let page = operator.page("/desk/issues").await;
+    assert_snapshot!(html::text(&page, ".group h2"), @"
+    Odoo needs a product for variant 4 of TEE 1 issue
+    Odoo needs a product for variant 2 of SHIRT 1 issue
+    ");
 }
 
 #[db_test(either)]
@@ -176,21 +174,19 @@ async fn a_sku_a_fee_and_a_tax_are_mapped_in_turn(world: World) {
     let operator = Operator::new(&world).await;
 
     let mut mapped = Vec::new();
+    let mut advice = Vec::new();
     for _ in 0..3 {
         // The open choice of a tax is a conflict, after which a rejection is final only later.
         end_settle_window(&world);
         relay.drain(&world).await;
         let page = operator.page(&format!("/desk/orders/{order_id}")).await;
-        assert!(
-            page.contains("safe to retry, and the retry will succeed once"),
-            "{page}"
-        );
+        advice.push(html::text(&page, ".issue-text"));
         let link = page
             .split('"')
             .find(|part| part.starts_with("/desk/mappings/edit"));
         let link = link.unwrap_or_else(|| panic!("no mapping is offered: {page}"));
         let form = operator.page(link).await;
-        assert!(form.contains("Save and resend 1 order<"), "{form}");
+        assert_snapshot!(html::text(&form, "main button.primary"), @"Save and resend 1 order");
         let source = values(&form, "source")[0];
         let target = match source {
             "sku:TEE/old" => "TEE",
@@ -210,6 +206,12 @@ async fn a_sku_a_fee_and_a_tax_are_mapped_in_turn(world: World) {
         mapped.push(source.to_owned());
     }
     relay.drain(&world).await;
+    advice.sort();
+    assert_snapshot!(advice.join("\n"), @"
+    Choose what the ERP uses for 21 % tax. It's safe to retry, and the retry will succeed once you've saved the mapping.
+    Choose what the ERP uses for SKU TEE/old. It's safe to retry, and the retry will succeed once you've saved the mapping.
+    Choose what the ERP uses for fee lines. It's safe to retry, and the retry will succeed once you've saved the mapping.
+    ");
     mapped.sort();
     assert_eq!(mapped, ["line:fee", "sku:TEE/old", "tax:21"]);
     assert_eq!(decisions(&world), ["map", "retry"].repeat(3));
@@ -234,13 +236,14 @@ async fn a_sku_a_fee_and_a_tax_are_mapped_in_turn(world: World) {
         values(&operator.page("/desk/mappings").await, "source"),
         ["line:fee", "tax:21"]
     );
-    let log = operator.page("/desk/audit-log").await;
-    assert!(
-        log.contains("SKU TEE/old")
-            && log.contains("mapped to TEE")
-            && log.contains("mapping removed"),
-        "{log}"
-    );
+    assert_snapshot!(audited(&operator.page("/desk/audit-log").await), @"
+    21 % tax: mapped to 21
+    API key: signed in
+    Order 1: retried
+    SKU TEE/old: mapped to TEE
+    SKU TEE/old: mapping removed
+    fee lines: mapped to SHIP
+    ");
 
     let path = format!("/desk/orders/{order_id}/erp");
     let link = desk_request(&operator.browser, Method::GET, &path, &operator.cookie, &[])
@@ -275,24 +278,20 @@ async fn an_invalid_or_stale_address_is_shown_again_and_changes_nothing(world: W
         ]
     };
 
-    for (country, version, status, words) in [
-        ("Germany", version, 400, "country"),
-        ("de", "77", 412, "changed while you were editing"),
-    ] {
+    let mut errors = Vec::new();
+    for (country, version, status) in [("Germany", version, 400), ("de", "77", 412)] {
         let page = operator
             .post(&path, &form(country, version))
             .await
             .expect(status)
             .text();
-        let error = page
-            .split(r#"class="notice bad""#)
-            .nth(1)
-            .and_then(|rest| rest.split("</p>").next());
-        assert!(
-            error.is_some_and(|error| error.contains(words)) && values(&page, "city") == ["Köln"],
-            "{page}"
-        );
+        assert_eq!(values(&page, "city"), ["Köln"]);
+        errors.push(format!("{status} => {}", html::text(&page, ".notice.bad")));
     }
+    assert_snapshot!(errors.join("\n"), @"
+    400 => Check the 'country' field. This must be an ISO 3166-1 alpha-2 country code, such as SK.
+    412 => The order changed while you were editing it. Check the current address, then save again.
+    ");
     assert_eq!(
         world.count("audit_log WHERE target_operation_id <> 'security'"),
         0
@@ -342,10 +341,8 @@ async fn an_address_in_another_country_is_saved_only_after_a_warning_about_the_t
             .await
             .expect(200)
             .text();
-        assert!(
-            page.contains("from DE to CH") && page.contains("keeps the tax"),
-            "{page}"
-        );
+        let warning = html::select(&page, ".notice.warning").pop().expect(&page);
+        assert_snapshot!(html::plain(warning), @"Not saved yet: you're changing the country from DE to CH. The order keeps the tax that the shop charged, which may be wrong for CH. If the tax has to change, correct the address in the shop instead and recalculate the order there.");
         assert_eq!(
             [values(&page, "city"), values(&page, "confirmedCountry")],
             [["Bern"], ["CH"]]
@@ -424,14 +421,12 @@ async fn only_the_selected_issues_are_closed(world: World) {
         relay.drain(&world).await;
     }
     let operator = Operator::new(&world).await;
-    assert_eq!(
-        operator
-            .page("/desk/orders")
-            .await
-            .matches("Needs attention")
-            .count(),
-        3
-    );
+    let list = operator.page("/desk/orders").await;
+    assert_snapshot!(html::text(&list, ".flagged .badge"), @"
+    Needs attention
+    Needs attention
+    Needs attention
+    ");
     let page = operator.page("/desk/issues").await;
     let tokens = values(&page, "issue");
     let form = [
@@ -439,14 +434,8 @@ async fn only_the_selected_issues_are_closed(world: World) {
         ("issue", tokens[0]),
         ("issue", tokens[2]),
     ];
-    assert!(
-        operator
-            .post("/desk/issues", &form)
-            .await
-            .expect(200)
-            .text()
-            .contains("Close 2 issues?")
-    );
+    let preview = operator.post("/desk/issues", &form).await.expect(200);
+    assert_snapshot!(html::text(&preview.text(), "h1"), @"Close 2 issues?");
     operator.post("/desk/issues/apply", &form).await.expect(400);
     operator
         .post(
@@ -459,14 +448,8 @@ async fn only_the_selected_issues_are_closed(world: World) {
         values(&operator.page("/desk/issues").await, "issue"),
         [tokens[1]]
     );
-    assert_eq!(
-        operator
-            .page("/desk/orders")
-            .await
-            .matches("Needs attention")
-            .count(),
-        1
-    );
+    let list = operator.page("/desk/orders").await;
+    assert_snapshot!(html::text(&list, ".flagged .badge"), @"Needs attention");
 }
 
 #[db_test(either)]
@@ -480,16 +463,15 @@ async fn a_waiting_payment_is_an_issue_only_once_its_order_is_closed(world: Worl
     relay.drain(&world).await;
     let operator = Operator::new(&world).await;
     let page = operator.page(&format!("/desk/orders/{order_id}")).await;
-    assert!(
-        page.matches("card case").count() == 1 && page.contains("A payment or refund is waiting"),
-        "{page}"
-    );
-    for title in ["rejected the order", "The order was closed without"] {
+    assert_eq!(page.matches("card case").count(), 1, "{page}");
+    assert_snapshot!(html::text(&page, "#state .notice.info"), @"A payment or refund is waiting. It will be sent automatically once the ERP has this order.");
+
+    let mut titles = Vec::new();
+    for _ in 0..2 {
         let page = operator.page("/desk/issues").await;
-        assert!(
-            page.contains("1 issue needs attention") && page.contains(title),
-            "{page}"
-        );
+        assert_snapshot!(html::text(&page, "h1"), @"1 issue needs attention");
+        titles.push(html::text(&page, ".group h2"));
+        titles.push(html::text(&page, ".issue-text"));
         let form = [
             ("issue", values(&page, "issue")[0]),
             ("action", "close"),
@@ -497,12 +479,14 @@ async fn a_waiting_payment_is_an_issue_only_once_its_order_is_closed(world: Worl
         ];
         operator.post("/desk/issues/apply", &form).await.expect(303);
     }
-    assert!(
-        operator
-            .page("/desk/issues")
-            .await
-            .contains("Nothing needs attention")
-    );
+    assert_snapshot!(titles.join("\n"), @"
+    The ERP rejected the order 1 issue
+    The ERP returned 422: no. Fix the problem or ask your administrator for help, then send it again. It's safe to retry.
+    A refund needs attention 1 issue
+    The customer is owed a refund (5.00 EUR). The order was closed without reaching the ERP. Refund that amount in the shop, unless one of these applies: You've already returned it outside the shop: record that here. The payment was charged back: record the reversal here. The order is being delivered some other way: book the payment in the ERP by hand and choose Done. Record money returned outside the shop Record a chargeback or other reversal
+    ");
+    let page = operator.page("/desk/issues").await;
+    assert_snapshot!(html::text(&page, "h1"), @"Nothing needs attention.");
 }
 
 #[db_test(either)]
@@ -510,31 +494,19 @@ async fn a_paused_erp_gets_nothing_until_it_is_resumed(world: World) {
     let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
     let shop = shop_with(&world, &erp, "hold");
     let operator = Operator::new(&world).await;
-    assert!(
-        operator
-            .page("/desk")
-            .await
-            .contains("Nothing needs attention"),
-        "the unused mail server is no warning"
-    );
+    // The unused mail server is no warning.
+    let page = operator.page("/desk").await;
+    assert_snapshot!(html::text(&page, "h1"), @"Nothing needs attention");
     operator.pause("erp", "true").await;
     let (order_id, _) = create(&shop, "1").await;
     // New settings do not end the pause.
     support::relay::connect(&world, TENANT, &erp, "hold");
     support::relay::make_due(&world);
     assert_eq!((relay.step().await, erp.requests("POST").len()), (0, 0));
-    assert!(
-        operator
-            .page(&format!("/desk/orders/{order_id}"))
-            .await
-            .contains("The ERP connection is paused")
-    );
-    assert!(
-        operator
-            .page("/desk")
-            .await
-            .contains("A connection is paused")
-    );
+    let page = operator.page(&format!("/desk/orders/{order_id}")).await;
+    assert_snapshot!(html::text(&page, "#state .notice"), @"The ERP connection is paused. The order is saved and will be sent when the connection is resumed. View connections");
+    let page = operator.page("/desk").await;
+    assert_snapshot!(html::text(&page, "h1"), @"A connection is paused");
     operator.pause("erp", "false").await;
     assert_eq!((relay.step().await, erp.orders().len()), (1, 1));
     assert_eq!(decisions(&world), ["pause", "resume"]);
@@ -552,10 +524,8 @@ async fn a_connection_test_reports_the_remote_error(world: World) {
     let odoo = FakeOdoo::start();
     world.shop();
     connect_odoo(&world, &odoo, OPTIONS);
-    for (key, words) in [
-        (SECRET.1, "ERP: the test passed."),
-        ("wrong", "ERP: the test failed."),
-    ] {
+    let mut results = Vec::new();
+    for (key, notice) in [(SECRET.1, ".notice.good"), ("wrong", ".notice.bad")] {
         world.restart(&[FAST[0], (SECRET.0, key)]).await;
         let page = Operator::new(&world)
             .await
@@ -563,8 +533,13 @@ async fn a_connection_test_reports_the_remote_error(world: World) {
             .await
             .expect(200)
             .text();
-        assert!(page.contains(words) && !page.contains(SECRET.1), "{page}");
+        assert!(!page.contains(SECRET.1), "{page}");
+        results.push(html::text(&page, &format!("{notice} strong")));
     }
+    assert_snapshot!(results.join("\n"), @"
+    ERP: the test passed.
+    ERP: the test failed.
+    ");
 }
 
 #[db_test(either)]
@@ -583,7 +558,7 @@ async fn a_shipped_order_adds_up_and_cannot_be_cancelled(world: World) {
         Operator::new(&world).await,
         format!("/desk/orders/{}", order_id.as_str().expect("an id")),
     );
-    assert!(operator.page(&path).await.contains("Cancel the order"));
+    assert!(operator.page(&path).await.contains(r#"id="cancel""#));
 
     let parcel =
         json!({"orderId": order_id, "externalShipmentId": "WH/1", "trackingNumber": "JD01"});
@@ -593,22 +568,19 @@ async fn a_shipped_order_adds_up_and_cannot_be_cancelled(world: World) {
         .await
         .expect(201);
     let page = operator.page(&path).await;
-    for words in [
-        "Tax</dt><dd>19.00 EUR",
-        "Total</dt><dd>119.00 EUR",
-        "Outstanding</dt><dd>19.00 EUR",
-        "card, pi_1",
-        "2 × ABC",
-        "JD01",
-    ] {
+    assert_snapshot!(html::text(&page, ".totals div"), @"
+    Net | 100.00 EUR
+    Tax | 19.00 EUR
+    Total | 119.00 EUR
+    Paid | 100.00 EUR
+    Outstanding | 19.00 EUR
+    ");
+    for words in ["card, pi_1", "2 × ABC", "JD01"] {
         assert!(page.contains(words), "{words} is not in {page}");
     }
-    assert!(!page.contains("Cancel the order"));
+    assert!(!page.contains(r#"id="cancel""#));
     let list = operator.page("/desk/orders").await;
-    assert!(
-        list.contains(">Partly paid<") && list.contains(">Shipped<"),
-        "{list}"
-    );
+    assert_snapshot!(masked(html::text(&list, ".orders tbody tr")), @"ord_[id] | c | 119.00 EUR | Shipped | Partly paid | SO-1 | | [time]");
 }
 
 #[db_test(either)]
@@ -622,17 +594,11 @@ async fn an_issue_shows_old_and_new_values_on_its_order(world: World) {
     let operator = Operator::new(&world).await;
     for path in ["/desk/issues", &format!("/desk/orders/{order_id}")] {
         let page = operator.page(path).await;
-        assert!(
-            page.contains("Quantity of Mug</th><td><del>2</del></td><td><ins>3</ins>"),
-            "{page}"
-        );
+        assert_snapshot!(html::text(&page, ".changes tbody tr"), @"Quantity of Mug | 2 | 3");
+        assert!(page.contains("<del>2</del></td><td><ins>3</ins>"), "{page}");
     }
-    assert!(
-        operator
-            .page("/desk/orders")
-            .await
-            .contains("Needs attention")
-    );
+    let list = operator.page("/desk/orders").await;
+    assert_snapshot!(html::text(&list, ".flagged .badge"), @"Needs attention");
     operator
         .post("/desk/issues/iss_1/resolve", &[("outcome", "take")])
         .await

@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 
+use insta::assert_snapshot;
 use reqwest::Method;
 use serde_json::{Value, json};
 use url::Url;
@@ -12,11 +13,13 @@ use super::{VIEW_SCOPES, desk_request, signed_in, status};
 use provider::{CLIENT_ID, CLIENT_SECRET, CODE, FakeProvider, id_token};
 use support::database::Dialect;
 use support::db_test;
+use support::html;
 use support::http::{Caller, Response, send};
 use support::orders::smallest;
 use support::ports::UNREACHABLE;
 use support::process;
 use support::scripted::Action;
+use support::snapshot::{logged, masked};
 use support::world::{SCOPES, TENANT, World, prove, prove_with};
 
 mod provider;
@@ -144,60 +147,51 @@ fn a_wrong_answer_opens_no_session_and_is_logged_with_its_cause() {
         let before = world.database().everything();
 
         let mut refusals = Vec::new();
-        let no_address = "has no access, and no verified address";
-        let not_ours = "is not our client";
-        for (changes, cause) in [
-            (json!({"nonce": "of another sign-in"}), "Invalid nonce"),
-            (json!({"nonce": null}), "Invalid nonce"),
-            (json!({"iss": "https://evil.example"}), "Invalid issuer"),
-            (json!({"aud": "other"}), "Invalid audiences"),
-            (json!({"aud": [CLIENT_ID, "other"]}), not_ours),
-            (
-                json!({"aud": [CLIENT_ID, "other"], "azp": "other"}),
-                not_ours,
-            ),
-            (
-                json!({"aud": ["other", "project"], "azp": CLIENT_ID}),
-                "Invalid audiences",
-            ),
-            (json!({"email_verified": "false"}), no_address),
-            (json!({"exp": 1}), "Expired"),
-            (json!({"email_verified": false}), no_address),
-            (json!({"email_verified": null}), no_address),
-            (json!({"email": "eva@shop.example"}), "1001 has no access"),
+        for changes in [
+            json!({"nonce": "of another sign-in"}),
+            json!({"nonce": null}),
+            json!({"iss": "https://evil.example"}),
+            json!({"aud": "other"}),
+            json!({"aud": [CLIENT_ID, "other"]}),
+            json!({"aud": [CLIENT_ID, "other"], "azp": "other"}),
+            json!({"aud": ["other", "project"], "azp": CLIENT_ID}),
+            json!({"email_verified": "false"}),
+            json!({"exp": 1}),
+            json!({"email_verified": false}),
+            json!({"email_verified": null}),
+            json!({"email": "eva@shop.example"}),
         ] {
             let visit = fixture.visit(address, "", &changes).await;
-            refusals.push((visit.come_back().await, cause));
+            refusals.push((visit.come_back().await, changes.to_string()));
         }
 
         for secret in [Some("a guess"), None] {
             let visit = fixture.visit(address, "", &unchanged).await;
             let forged = id_token(&fixture.claims(&visit.asked["nonce"], &unchanged), secret);
             fixture.provider.with(|provider| provider.id_token = forged);
-            refusals.push((visit.come_back().await, "Signature verification failed"));
+            refusals.push((visit.come_back().await, format!("signed with {secret:?}")));
         }
 
         // Another browser has begun a sign-in, and gets hold of the code of Anna's.
         let other = fixture.visit(address, "", &unchanged).await;
         let anna = fixture.visit(address, "", &unchanged).await;
-        refusals.push((other.come_back().await, "invalid_grant"));
+        refusals.push((other.come_back().await, "stolen code".to_owned()));
 
         let state = &anna.asked["state"];
         let answer = format!("code={CODE}&state={state}");
         let own_cookie = anna.cookie.as_str();
-        let wrong_state = "the state does not match";
-        for (query, cookie, cause) in [
-            (answer.clone(), other.cookie.as_str(), wrong_state),
-            (answer, "", wrong_state),
-            (format!("code={CODE}"), own_cookie, wrong_state),
+        for (query, cookie, case) in [
+            (answer.clone(), other.cookie.as_str(), "another cookie"),
+            (answer, "", "no cookie"),
+            (format!("code={CODE}"), own_cookie, "no state"),
             (format!("error=denied&state={state}"), own_cookie, "denied"),
         ] {
-            refusals.push((anna.come_back_with(&query, cookie).await, cause));
+            refusals.push((anna.come_back_with(&query, cookie).await, case.to_owned()));
         }
 
         let form = [("key", "osk_s3cret")];
         let by_key = desk_request(&anna.browser, Method::POST, "/desk/sign-in", "", &form).await;
-        refusals.push((by_key, "unknown, revoked or expired"));
+        refusals.push((by_key, "unknown key".to_owned()));
         assert_eq!(world.database().everything(), before);
 
         // Nothing was wrong with Anna's own sign-in.
@@ -211,13 +205,35 @@ fn a_wrong_answer_opens_no_session_and_is_logged_with_its_cause() {
             lines.collect::<Vec<_>>().join("\n")
         };
 
-        for (response, cause) in &refusals {
-            assert_eq!(cookie(response, "desk"), None, "{cause}");
+        let mut causes = Vec::new();
+        for (response, case) in &refusals {
+            assert_eq!(cookie(response, "desk"), None, "{case}");
             let lines = lines_of(response);
-            for words in ["sign-in failed", cause, "status=403"] {
-                assert!(lines.contains(words), "{words} is not in {lines}");
-            }
+            assert!(lines.contains("status=403"), "{lines}");
+            causes.push(format!("{case} => {}", logged(&lines, "cause=")));
         }
+        assert_snapshot!(causes.join("\n"), @r#"
+        {"nonce":"of another sign-in"} => sign-in failed trace_id=[id] method="Single sign-on" cause="Invalid nonce: nonce mismatch"
+        {"nonce":null} => sign-in failed trace_id=[id] method="Single sign-on" cause="Invalid nonce: missing nonce claim"
+        {"iss":"https://evil.example"} => sign-in failed trace_id=[id] method="Single sign-on" cause="Invalid issuer: expected `http://127.0.0.1:[port]` (found `https://evil.example`)"
+        {"aud":"other"} => sign-in failed trace_id=[id] method="Single sign-on" cause="Invalid audiences: must contain `desk` (found audiences: `other`)"
+        {"aud":["desk","other"]} => sign-in failed trace_id=[id] method="Single sign-on" cause="the ID token has an additional audience, and its 'azp' is not our client"
+        {"aud":["desk","other"],"azp":"other"} => sign-in failed trace_id=[id] method="Single sign-on" cause="the ID token has an additional audience, and its 'azp' is not our client"
+        {"aud":["other","project"],"azp":"desk"} => sign-in failed trace_id=[id] method="Single sign-on" cause="Invalid audiences: must contain `desk` (found audiences: `other`, `project`)"
+        {"email_verified":"false"} => sign-in failed trace_id=[id] method="Single sign-on" cause="the subject 1001 has no access, and no verified address"
+        {"exp":1} => sign-in failed trace_id=[id] method="Single sign-on" cause="Expired: ID token expired at [time] UTC (current time is [time] UTC)"
+        {"email_verified":false} => sign-in failed trace_id=[id] method="Single sign-on" cause="the subject 1001 has no access, and no verified address"
+        {"email_verified":null} => sign-in failed trace_id=[id] method="Single sign-on" cause="the subject 1001 has no access, and no verified address"
+        {"email":"eva@shop.example"} => sign-in failed trace_id=[id] method="Single sign-on" cause="the subject 1001 has no access"
+        signed with Some("a guess") => sign-in failed trace_id=[id] method="Single sign-on" cause="Signature verification failed: Crypto error: bad HMAC"
+        signed with None => sign-in failed trace_id=[id] method="Single sign-on" cause="Signature verification failed: No signature found"
+        stolen code => sign-in failed trace_id=[id] method="Single sign-on" cause="Server returned error response: invalid_grant"
+        another cookie => sign-in failed trace_id=[id] method="Single sign-on" cause="the state does not match the browser's cookie"
+        no cookie => sign-in failed trace_id=[id] method="Single sign-on" cause="the state does not match the browser's cookie"
+        no state => sign-in failed trace_id=[id] method="Single sign-on" cause="the state does not match the browser's cookie"
+        denied => sign-in failed trace_id=[id] method="Single sign-on" cause="the provider sent no code: denied "
+        unknown key => sign-in failed trace_id=[id] method="API key" cause="The API key is unknown, revoked or expired."
+        "#);
         assert!(lines_of(&accepted).contains("tenant=acme client=anna "));
 
         let token = session(accepted);
@@ -234,28 +250,19 @@ async fn a_person_is_bound_to_a_subject_and_has_a_role_until_removed(world: Worl
     world.restart(&fixture.settings()).await;
     let (browser, unchanged) = (world.anonymous(), json!({}));
     fixture.person(ADD_ANNA).expect("she is new");
-    for (command, error) in [
-        (
-            "add --tenant acme --name anna --role viewer --subject 7",
-            "'anna' already has",
-        ),
-        (
-            "add --tenant acme --name ann --role viewer --email anna@shop.example",
-            "'anna' already has",
-        ),
-        (
-            "add --tenant none --name ann --role viewer --subject 7",
-            "there is no tenant",
-        ),
-        ("remove --tenant acme --name ann", "no person 'ann'"),
-    ] {
-        assert!(
-            fixture
-                .person(command)
-                .is_err_and(|line| line.contains(error)),
-            "{command}"
-        );
-    }
+    let errors = [
+        "add --tenant acme --name anna --role viewer --subject 7",
+        "add --tenant acme --name ann --role viewer --email anna@shop.example",
+        "add --tenant none --name ann --role viewer --subject 7",
+        "remove --tenant acme --name ann",
+    ]
+    .map(|command| fixture.person(command).expect_err(command));
+    assert_snapshot!(errors.concat(), @"
+    order-service: 'anna' already has this name, address or subject; run 'person remove' first
+    order-service: 'anna' already has this name, address or subject; run 'person remove' first
+    order-service: there is no tenant 'none'; 'key add' creates one
+    order-service: the tenant has no person 'ann'; see 'person list'
+    ");
 
     // This provider tells the address only when it is asked.
     let user_info = json!({"sub": "1001", "email": "anna@shop.example", "email_verified": true});
@@ -268,10 +275,10 @@ async fn a_person_is_bound_to_a_subject_and_has_a_role_until_removed(world: Worl
             .await,
     );
     let listed = fixture.person("list").expect("it only reads");
-    assert!(
-        listed.contains("acme\tanna\toperator\tanna@shop.example\t1001\thas access"),
-        "{listed}"
-    );
+    assert_snapshot!(masked(listed), @"
+    TENANT	NAME	ROLE	ADDRESS	SUBJECT	STATE
+    acme	anna	operator	anna@shop.example	1001	has access
+    ");
 
     // From now on her subject counts, and her address does not.
     fixture
@@ -287,10 +294,7 @@ async fn a_person_is_bound_to_a_subject_and_has_a_role_until_removed(world: Worl
     // As with Microsoft Entra, nothing says that Ben's address is verified.
     let claims_of_ben = json!({"sub": "-ben", "email_verified": null});
     let refused = fixture.sign_in("", &claims_of_ben).await.expect(403).text();
-    assert!(
-        refused.contains("your subject identifier: -ben"),
-        "{refused}"
-    );
+    assert_snapshot!(html::text(&refused, ".notice.bad"), @"You don't have access to this desk. Your identity provider didn't supply a verified email address. To get access, give your administrator your subject identifier: -ben");
     fixture
         .person("add --tenant acme --name ben --role viewer --subject -ben")
         .expect("he is new");
@@ -342,18 +346,15 @@ async fn a_person_is_bound_to_a_subject_and_has_a_role_until_removed(world: Worl
         .iter()
         .filter_map(|row| row["entry"].as_str())
         .collect();
-    assert_eq!(
-        entries,
-        [
-            "command line: add person anna",
-            "anna: sign in Single sign-on",
-            "anna: sign in Single sign-on",
-            "command line: add person ben",
-            "ben: sign in Single sign-on",
-            "command line: remove person anna",
-            "command line: add person anna",
-        ]
-    );
+    assert_snapshot!(entries.join("\n"), @"
+    command line: add person anna
+    anna: sign in Single sign-on
+    anna: sign in Single sign-on
+    command line: add person ben
+    ben: sign in Single sign-on
+    command line: remove person anna
+    command line: add person anna
+    ");
 }
 
 #[db_test]
@@ -401,10 +402,8 @@ async fn a_session_ends_with_its_way_of_signing_in(world: World) {
         .await
         .expect(403)
         .text();
-    assert!(
-        refused.contains("turned off") && !refused.contains("<form"),
-        "{refused}"
-    );
+    assert_snapshot!(html::text(&refused, ".notice.bad"), @"Signing in with an API key is turned off.");
+    assert!(!refused.contains("<form"), "{refused}");
     client.get("/v1/orders").await.expect(200);
 
     // Keys are accepted again, and another provider also has somebody with the subject 1001.
@@ -499,7 +498,7 @@ fn a_provider_that_is_down_affects_neither_the_start_nor_the_api_nor_keys() {
     prove_with(Dialect::Sqlite, &settings, |world| async move {
         let page = world.anonymous().get("/desk/sign-in/provider").await;
         let page = page.expect(503).text();
-        assert!(page.contains("did not respond as expected"), "{page}");
+        assert_snapshot!(html::text(&page, ".notice.bad"), @"The identity provider did not respond as expected. Try again in a moment.");
 
         let created = world.shop().post("/v1/orders", "k", &smallest()).await;
         created.expect(201);

@@ -1,6 +1,7 @@
 //! Issues state a cause that the ERP's records prove, and list possible causes otherwise.
 
 use insta::assert_snapshot;
+use support::html;
 
 use super::*;
 
@@ -240,8 +241,12 @@ async fn the_desk_highlights_where_the_remedy_is_and_names_the_erp(world: World)
         operator.page(&path).await,
         operator.page("/desk/issues").await,
     ] {
-        assert_eq!(highlighted(&page), ["Open in Odoo"]);
-        assert!(page.contains("of payment PAY/1 in Odoo"), "{page}");
+        assert_snapshot!(highlighted(&page).join("\n"), @"Open in Odoo");
+        assert_snapshot!(html::text(&page, ".issue-text p"), @"
+        The payment of 30.00 EUR was booked twice, as payment PAY/1 and as statement line BNK/1.
+        Reverse the journal entry of payment PAY/1 in Odoo, and keep statement line BNK/1. Its sales order in Odoo is S00001.
+        Open in Odoo
+        ");
     }
 
     // Only an administrator can resend a payment.
@@ -257,12 +262,14 @@ async fn an_order_of_which_little_was_compared_is_not_shown_as_agreeing(world: W
     let operator = Operator::new(&world).await;
     let path = format!("/desk/orders/{}", order.id);
 
-    for (sale, badge) in [
-        (open_sale(&order.id), r#"badge neutral">Partly checked<"#),
-        (order.sale(), r#"badge good">Agree<"#),
-    ] {
+    let mut badges = Vec::new();
+    for (sale, badge) in [(open_sale(&order.id), ".neutral"), (order.sale(), ".good")] {
         assert_eq!(order.check(&sale), "agrees");
         let page = operator.page(&path).await;
-        assert!(page.contains(badge), "{page}");
+        badges.push(html::text(&page, &format!("#check header {badge}")));
     }
+    assert_snapshot!(badges.join("\n"), @"
+    Partly checked
+    Agree
+    ");
 }

@@ -1,11 +1,11 @@
 //! Invoices that wait for their payment, purchases on account, and the list *Not booked yet*.
 
 use chrono::Days;
+use insta::assert_snapshot;
+use support::html;
 use support::process;
 
 use super::*;
-
-const CHECK_FIRST: &str = "check that the customer has paid";
 
 impl PaidOrder<'_> {
     /// Has the service send invoices. No method has a journal, and `on_account` is that option.
@@ -33,20 +33,20 @@ impl PaidOrder<'_> {
     async fn listed_text(&self) -> String {
         let operator = self.world.caller(TENANT, "reader", &["operations:read"]);
         let page = operator.get("/v1/issues").await.expect(200).json();
-        page["issues"][0]["detail"].to_string()
+        page["issues"][0]["detail"].as_str().unwrap().to_owned()
     }
 }
 
 #[db_test(either)]
 async fn an_invoice_waits_visibly_while_its_payment_is_not_booked_yet(world: World) {
-    const WAITING: &str = "Not sent until booked";
     let order = PaidOrder::new(&world).await;
     let operator = Operator::new(&world).await;
     order.send_invoices(&[]);
 
     assert_eq!(order.check(&order.unpaid_sale(40)), "agrees");
     let page = operator.page("/desk/unbooked").await;
-    assert!(page.contains("INV/1") && page.contains(WAITING), "{page}");
+    assert!(page.contains("INV/1"), "{page}");
+    assert_snapshot!(html::text(&page, ".unbooked .badge"), @"Not sent until booked");
 
     assert_eq!(
         order.check(&order.unpaid_sale(45)),
@@ -58,7 +58,8 @@ async fn an_invoice_waits_visibly_while_its_payment_is_not_booked_yet(world: Wor
     books(&mut sale).documents[0].mail = Some(MailStatus::Sent);
     assert_eq!(order.check(&sale), "agrees");
     let page = operator.page("/desk/unbooked").await;
-    assert!(page.contains("INV/1") && !page.contains(WAITING), "{page}");
+    assert!(page.contains("INV/1"), "{page}");
+    assert!(html::select(&page, ".unbooked .badge").is_empty(), "{page}");
     assert!(order.messages(BOOKKEEPING).is_empty());
 }
 
@@ -103,7 +104,7 @@ async fn listing_a_method_as_on_account_sends_its_withheld_invoices(world: World
     order.check(&sale);
     assert_eq!(order.messages(BOOKKEEPING), ["waiting"]);
     let page = Operator::new(&world).await.page("/desk/unbooked").await;
-    assert!(page.contains("On account"), "{page}");
+    assert_snapshot!(html::text(&page, ".unbooked .badge.neutral"), @"On account");
 }
 
 #[db_test(either)]
@@ -116,17 +117,17 @@ async fn advice_to_return_money_on_account_says_to_check_the_payment_first(world
     let mut unpaid = paid.clone();
     money(&mut unpaid).bookings.clear();
 
-    for (on_account, sale, is_warned) in [
-        ("cheque", &unpaid, false),
-        ("card", &unpaid, true),
-        ("card", &paid, false),
-    ] {
+    let mut texts = Vec::new();
+    for (on_account, sale) in [("cheque", &unpaid), ("card", &unpaid), ("card", &paid)] {
         order.send_invoices(&[on_account]);
         assert_eq!(order.check(sale), "agrees refund_not_returned");
-
-        let text = order.listed_text().await;
-        assert_eq!(text.contains(CHECK_FIRST), is_warned, "{text}");
+        texts.push(order.listed_text().await);
     }
+
+    // Only the unpaid purchase on account gets the warning.
+    assert_eq!(texts[0], texts[2]);
+    assert_snapshot!(texts[0], @"Refund 7 (10.00 EUR) hasn't been paid to the customer. Return the money by bank transfer or in the payment provider's dashboard, then choose how it was returned. Don't create a second refund in the shop, because that would be credited too.");
+    assert_snapshot!(texts[1], @"Refund 7 (10.00 EUR) hasn't been paid to the customer. Before you return any money, check that the customer has paid: this order is on account, and the ERP doesn't show its payment. Return the money by bank transfer or in the payment provider's dashboard, then choose how it was returned. Don't create a second refund in the shop, because that would be credited too.");
 }
 
 #[db_test]

@@ -1,5 +1,6 @@
 //! The warning that Odoo's API key expires soon. `tests/e2e/odoo/key_expiry.rs` uses a real Odoo.
 
+use insta::assert_snapshot;
 use serde_json::{Value, json};
 use support::db_test;
 use support::odoo::FakeOdoo;
@@ -61,10 +62,8 @@ async fn status_shows_the_warning_until_the_erp_is_replaced(world: World) {
     let status = process::run(world.database().url(), &["status"], &[SECRET]);
     let status = String::from_utf8_lossy(&status.stdout);
     let day = days_ago(&world, -10).date().to_string();
-    assert!(
-        status.contains(&day) && status.contains("Create a new key"),
-        "{status}"
-    );
+    let warning = status.lines().find(|line| line.contains(&day));
+    assert_snapshot!(warning.expect(&status).replace(&day, "[day]"), @"    An API key of the service's user in the ERP expires on [day]. Ask your administrator to replace it before then, or orders will stop reaching the ERP. Create a new key, put it in the connection's secret variable and restart the service. Then delete the old key in the ERP, which clears this warning.");
 
     odoo.script("res.users.apikeys/search_read", &[Action::Cut]);
     assert_eq!(warnings(&world).await, 1, "a failed request proves nothing");

@@ -14,6 +14,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use support::db_test;
 use support::erp::{FakeErp, Request, Step, http_response};
+use support::html;
 use support::http::{Caller, send};
 use support::relay::{
     ManualRelay, SECRET, connect_sandbox, end_settle_window, make_due, poll_erps, relay_config,
@@ -256,11 +257,8 @@ async fn an_invalid_or_failing_report_changes_nothing_and_holds_up_no_other(worl
         (world.count("shipments"), open_issues(&world)),
         (0, vec![json!("report_invalid")])
     );
-    let issues = shop.get("/v1/issues").await.expect(200).text();
-    assert!(
-        issues.contains("/sale/lines/0/retuned: Unknown field"),
-        "{issues}"
-    );
+    let issues = shop.get("/v1/issues").await.expect(200).json();
+    assert_snapshot!(issues["issues"][0]["detail"].as_str().unwrap(), @"The order can't be checked, because the ERP's report of its sales order is invalid. Ask your administrator to have the ERP's report corrected as described in the details. The order will then be checked again. /sale/lines/0/retuned: Unknown field. Expected one of: lineId, sku, shipped, returned, open.");
     let connections = shop.get("/v1/connections").await.expect(200).json();
     assert_snapshot!(connections["connections"][0]["pollError"].as_str().unwrap(), @"Cannot compare the orders with the ERP: the ERP returned 500");
     assert_eq!(
@@ -473,13 +471,11 @@ async fn another_sale_counts_only_once_an_operator_has_adopted_its_number(world:
 
     let operator = Operator::new(&world).await;
     let page = operator.page("/desk/issues").await;
-    for part in [
-        "a different sales order for it: SO-2.",
-        "Its sales order in the ERP is SO-1.",
-        "adopt the new number",
-    ] {
-        assert!(page.contains(part), "no '{part}' in {page}");
-    }
+    assert_snapshot!(html::text(&page, ".issue-text"), @"The order can't be checked, because the ERP reports a different sales order for it: SO-2. Its sales order in the ERP is SO-1. If that sales order belongs to another order, ask your administrator to have the ERP's report corrected. Has it replaced the original sales order?");
+    assert_snapshot!(html::text(&page, ".cause button"), @"
+    Yes: adopt the new number
+    Check again
+    ");
     let path = format!(
         "/desk/issues/{}/resolve",
         question["issueId"].as_str().expect("an id")
@@ -523,13 +519,16 @@ async fn what_was_skipped_is_listed_as_not_checked(world: World) {
         .await
         .page(&format!("/desk/orders/{order_id}"))
         .await;
-    for part in [
-        "Checked: permission to ship.",
-        "Net paid (not checked)",
-        "Goods (not checked)",
-    ] {
-        assert!(page.contains(part), "no '{part}' in {page}");
-    }
+    assert_snapshot!(html::text(&page, "#check p.quiet"), @"Checked: permission to ship. Not checked: total after credits, tax, net paid, goods.");
+    assert_snapshot!(html::text(&page, ".sides tr"), @"
+    Money Shop ERP
+    Order total | 20.00 EUR | –
+    Total after credits | 20.00 EUR | –
+    Payments Shop ERP
+    Net paid (not checked) | 0.00 EUR | -5.00 EUR
+    Goods (not checked) Shop ERP
+    MUG | 2 ordered | –
+    ");
 }
 
 #[db_test(either)]
@@ -557,10 +556,13 @@ async fn a_product_that_was_replaced_before_the_first_check_differs(world: World
         .await
         .page(&format!("/desk/orders/{order_id}"))
         .await;
-    assert!(
-        page.contains("still has MUG instead of ABC.") && page.contains("ABC (MUG in the ERP)"),
-        "{page}"
-    );
+    assert_snapshot!(html::text(&page, ".issue-text p strong"), @"A product was replaced in the shop, but the ERP still has MUG instead of ABC.");
+    assert_snapshot!(html::text(&page, ".sides tbody th"), @"
+    Order total
+    Total after credits
+    Net paid
+    ABC (MUG in the ERP) differs
+    ");
 
     report(&receiver, "1", &with_sku("ABC"));
     request_checks(&world, &["web/1"]).await;
@@ -593,7 +595,6 @@ async fn an_erp_that_gets_no_amendment_may_keep_a_renamed_sku(world: World) {
 
 #[db_test(either)]
 async fn a_declined_cancellation_differs_with_the_reason_of_the_erp(world: World) {
-    const REASON: &str = "could not be cancelled: the ERP returned 422: Goods have left already.";
     let (receiver, shop) = start(&world, FOLLOWS_AND_REPORTS);
     let order_id = sell(&world, &shop, "1").await;
 
@@ -623,17 +624,17 @@ async fn a_declined_cancellation_differs_with_the_reason_of_the_erp(world: World
     let detail = declined
         .and_then(|issue| issue["detail"].as_str())
         .expect("the cancellation's issue");
-    assert!(detail.contains(REASON), "{detail}");
     assert_snapshot!(detail, @"The order could not be cancelled: the ERP returned 422: Goods have left already. Ask the customer to return the goods. Once they're back, record the return. Then cancel the sales order in the ERP. If it has an invoice, reverse the part that no refund will credit. To keep the order instead, reopen it in the shop.");
 
     let page = Operator::new(&world)
         .await
         .page(&format!("/desk/orders/{order_id}"))
         .await;
-    let (_, card) = page
-        .split_once("The amounts and quantities agree")
-        .expect("the card names the cause");
-    assert!(card.contains(REASON), "{page}");
+    let remarks = html::text(&page, "#check p");
+    let cause = remarks
+        .lines()
+        .find(|line| line.contains("Goods have left already."));
+    assert_snapshot!(cause.expect(&remarks), @"The amounts and quantities agree, but an issue is open. The order could not be cancelled: the ERP returned 422: Goods have left already.");
 }
 
 #[db_test(either)]
