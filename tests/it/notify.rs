@@ -12,6 +12,7 @@ use serde_json::Value;
 use support::checks::{check, exported};
 use support::db_test;
 use support::erp::{FakeErp, Request, Step, http_response};
+use support::html;
 use support::relay::{ManualRelay, connect, connect_to, create, relay_config, shop_with};
 use support::scripted::{Action, Behaviour, Scripted};
 use support::smtp::{FakeSmtp, connect_mail};
@@ -103,10 +104,10 @@ async fn an_outage_is_one_mail_and_its_end_another(world: World) {
     }
     let mails = smtp.mails();
     let subjects: Vec<String> = mails.iter().map(|mail| mail.header("Subject")).collect();
-    assert_eq!(
-        subjects,
-        ["[acme] ERP: unavailable", "[acme] ERP: healthy again"]
-    );
+    assert_snapshot!(subjects.join("\n"), @"
+    [acme] ERP: unavailable
+    [acme] ERP: healthy again
+    ");
     assert_eq!(
         (&mails[0].recipients[..], erp.orders().len()),
         (&["ops@shop.example".to_owned()][..], 12)
@@ -193,15 +194,19 @@ async fn issues_are_grouped_rate_limited_and_repeated_after_a_failure(world: Wor
     reject("2").await;
     slack.script("post", &[Action::Reject]);
     check_later(&world, &notifier).await;
-    assert!(
-        crate::desk::page_at(&world, "/desk/connections")
-            .await
-            .contains("the webhook returned 404 no_service")
-    );
+    let page = crate::desk::page_at(&world, "/desk/connections").await;
+    assert_snapshot!(html::text(&page, "#recipients .error"), @"Notification failed: the webhook returned 404 no_service");
     check_later(&world, &notifier).await;
     assert_snapshot!(subjects().join("\n"), @"[acme] 2 issues need attention");
     let text = slack.with(|slack| slack.0[0].clone());
-    assert!(text.contains("- 2 × order rejected: 2, 1"), "{text}");
+    assert_snapshot!(masked(text), @"
+    [acme] 2 issues need attention
+
+    2 issues need attention:
+    - 2 × order rejected: 2, 1
+
+    https://orders.example/desk
+    ");
 
     reject("3").await;
     notifier.run_once().await.expect("the database works");

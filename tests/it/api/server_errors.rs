@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use actix_web::rt;
+use insta::assert_snapshot;
 use reqwest::Method;
 
 use support::database::{Database, Dialect};
@@ -80,13 +81,7 @@ async fn a_commit_that_never_reached_the_database_leaves_nothing(world: World) {
     wire.set(Mode::BreakBeforeCommit);
     let lost = shop.post("/v1/orders", "one", &smallest()).await;
     is_unavailable(&lost);
-    assert!(
-        lost.json()["detail"]
-            .as_str()
-            .is_some_and(|detail| detail.contains("not known")),
-        "{}",
-        lost.text()
-    );
+    assert_snapshot!(lost.json()["detail"].as_str().unwrap(), @"The database failed during commit, so the outcome is not known. Retry with the same key.");
     let again = shop
         .post("/v1/orders", "one", &smallest())
         .await
@@ -102,13 +97,7 @@ async fn a_retry_finds_a_commit_whose_acknowledgement_was_lost(world: World) {
     wire.set(Mode::BreakAfterCommit);
     let lost = shop.post("/v1/orders", "one", &smallest()).await;
     is_unavailable(&lost);
-    assert!(
-        lost.json()["detail"]
-            .as_str()
-            .is_some_and(|detail| detail.contains("not known")),
-        "{}",
-        lost.text()
-    );
+    assert_snapshot!(lost.json()["detail"].as_str().unwrap(), @"The database failed during commit, so the outcome is not known. Retry with the same key.");
     assert_eq!(Tally::of(world.database()), Tally::orders(1));
     let again = shop
         .post("/v1/orders", "one", &smallest())

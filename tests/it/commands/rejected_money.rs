@@ -1,8 +1,10 @@
 //! A rejected payment, refund or reversal raises `money_not_recorded` if it has the shop's own id.
 
+use insta::assert_snapshot;
 use serde_json::{Value, json};
 use support::db_test;
 use support::http::{Caller, Response};
+use support::snapshot::masked;
 use support::world::World;
 
 use crate::commands::every_command::client;
@@ -207,7 +209,7 @@ async fn a_refund_that_is_corrected_after_its_issue_was_closed_counts_once(world
         .expect(201);
     shop.report("refund", &refund("30.04")).await.expect(409);
     let detail = text(&shop.issues().await[0]["detail"]);
-    assert!(detail.contains("refund slip-1 (30.04 EUR)"), "{detail}");
+    assert_snapshot!(masked(detail), @"The shop reported the refund slip-1 (30.04 EUR), but the service rejected it, so the order and the ERP don't include that money. Only 30 EUR can still be refunded. Have the shop correct its report and send it again, which resolves this issue. If the shop can't, record the money on the order's page instead, and then choose Done. Don't do both, or it may count twice. Choosing Done records no money.");
 
     shop.close_issue().await;
     assert_eq!(shop.order().await["balance"]["refunded"], "70");

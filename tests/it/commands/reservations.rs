@@ -116,11 +116,7 @@ async fn no_reservation_adds_up_more_than_half_a_million_lines_in_matrix(world: 
     let long = reserve("long", &[("ABC", "1"), (&"x".repeat(160), "1")])
         .await
         .expect(409);
-    assert!(
-        long.text().contains("already have 100000 reserved lines"),
-        "{}",
-        long.text()
-    );
+    assert_snapshot!(long.json()["detail"].as_str().unwrap(), @"These SKUs already have 100000 reserved lines. Release shipped reservations, or reserve fewer SKUs at once.");
     reserve("4", &[("ABC", "1")]).await.expect(201);
     assert_eq!(world.count("reservations"), 3);
 }

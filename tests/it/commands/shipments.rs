@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::commands::stock::{assert_replay, without_request};
 use support::db_test;
+use support::html;
 use support::http::{Caller, Response, send};
 use support::orders::with;
 use support::world::World;
@@ -98,10 +99,12 @@ async fn an_order_has_at_most_a_hundred_shipments_and_lists_open_items_in_matrix
     let open = json!([{"lineId": "a", "sku": "ABC", "qty": "2"}, {"lineId": "b", "sku": "DEF", "qty": "0.401"}]);
     assert_eq!(read(&world, &order_id).await.1["openItems"], open);
     let page = crate::desk::page_at(&world, &format!("/desk/orders/{order_id}")).await;
-    assert!(
-        page.contains("0.401 open") && page.contains("Partly shipped"),
-        "{page}"
-    );
+    assert_snapshot!(html::text(&page, ".lines td.number span"), @"
+    2 open
+    0.099 shipped
+    0.401 open
+    ");
+    assert_snapshot!(html::text(&page, "#state .heading p"), @"Being sent to the ERP · since [time] · Unpaid · Partly shipped");
     ship(&warehouse, "rest", &order_id, "100", &json!([]))
         .await
         .expect(201);

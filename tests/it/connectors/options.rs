@@ -5,6 +5,7 @@ use support::database::{Database, Dialect};
 use support::ports::UNREACHABLE;
 use support::process;
 use support::relay::SECRET;
+use support::snapshot::masked;
 
 /// An operator with a tenant, and without a running service.
 struct Operator(Database);
@@ -109,8 +110,18 @@ fn erp_change_keeps_what_it_does_not_name() {
 
     let printed =
         operator.run("erp change --tax 19=15 --warehouse 2 --shipping-sku POST --send-invoices");
-    assert!(printed.contains("removed: --tax 19=14\n"), "{printed}");
-    assert!(printed.contains("added: --tax 19=15\n"), "{printed}");
+    assert_snapshot!(masked(printed), @"
+    tenant 'acme' is connected to 'odoo'; 0 messages are pending
+    the remote system could not be checked yet: could not connect to the ERP at 127.0.0.1:[port]: connection refused
+    --invoice applies from [time] onwards
+    --send-invoices applies to documents that the service posts from now on
+    removed: --tax 19=14
+    removed: --shipping-sku SHIP
+    added: --send-invoices
+    added: --tax 19=15
+    added: --warehouse 2
+    added: --shipping-sku POST
+    ");
 
     operator.run("erp change --remove target --remove warehouse=1 --remove shipping-sku=7");
     let expected = format!(
@@ -164,7 +175,10 @@ fn erp_change_advises_a_restart_only_for_a_new_secret() {
     operator.connect("webhook", "");
 
     let printed = operator.run("erp change --reports-sales");
-    assert!(!printed.contains("restart"), "{printed}");
+    assert_snapshot!(printed, @"
+    tenant 'acme' is connected to 'webhook'; 0 messages are pending
+    added: --reports-sales
+    ");
 
     let printed = operator.run(&format!("erp change --header X-Api-Key={}", SECRET.0));
     assert_snapshot!(printed, @"
@@ -217,16 +231,22 @@ fn shop_change_keeps_the_settings_that_it_does_not_name() {
          --setting skus.MUG=10023 --setting manualRefunds=dashboard",
     );
 
-    for (change, cause) in [
-        ("--remove bought", "no setting bought"),
-        ("--remove since", "--from"),
-        ("--setting keyInUrl=true", "--key-in-url"),
-        ("--setting colour=red", "colour"),
-    ] {
+    let errors = [
+        "--remove bought",
+        "--remove since",
+        "--setting keyInUrl=true",
+        "--setting colour=red",
+    ]
+    .map(|change| {
         let error = operator.try_run(&format!("shop change --channel web {change}"));
-        let error = error.expect_err(change);
-        assert!(error.contains(cause), "{change}: {error}");
-    }
+        format!("{change} => {}", error.expect_err(change).trim_end())
+    });
+    assert_snapshot!(errors.join("\n"), @"
+    --remove bought => order-service: the shop has no setting bought to remove; 'shop show' lists them
+    --remove since => order-service: to change the import start date, rerun 'shop connect' or 'shop set' with --from
+    --setting keyInUrl=true => order-service: to change keyInUrl, repeat 'shop connect' with --key-in-url=BOOL
+    --setting colour=red => order-service: unknown field `colour`, expected one of `bought`, `since`, `holdUntilPaid`, `registrationNumber`, `taxNumber`, `vatNumber`, `buyerOrderNumber`, `houseNumber`, `addressDetails`, `pickupPoint`, `keyInUrl`, `manualRefunds`, `skus` at line 1 column 99
+    ");
 
     let shown = operator.run("shop show --channel web");
     let expected = [

@@ -10,11 +10,13 @@ use connector::http::Client;
 use connector::{Access, Secrets, Settings};
 use insta::assert_snapshot;
 use receiver_test::{Finding, RULES, ReceiverTest, Staff, StaffTask, Summary, Verdict};
+use regex::Regex;
 use serde_json::json;
 use support::database::{Database, Dialect};
 use support::ports::UNREACHABLE;
 use support::process;
 use support::samples::{SECRET, Sample, SampleReceiver};
+use support::snapshot::masked;
 use support::world::{TENANT, issue_api_key};
 use tempfile::NamedTempFile;
 
@@ -23,50 +25,49 @@ const SECRET_NAME: &str = "ORDERS_SECRET_ERP";
 /// Only ends a request that hangs.
 const TIMEOUT: Duration = Duration::from_mins(3);
 
-/// Each rule, and what it must say about its receiver in `receivers/broken_receivers.py`.
-const FAILURES: [(&str, &str); 27] = [
-    ("new-order", "taken for one that the receiver already has"),
-    ("wrong-signature", "returned 200 instead of 401"),
-    ("old-signature", "returned 200 instead of 401"),
-    ("two-signatures", "'the right signature last' has failed"),
-    ("unknown-fields", "400: Unknown field."),
-    ("lookup", "The lookup of a sale must get a 200"),
-    ("missing-sale", "sale_not_found"),
-    ("report", "/sale/complete"),
-    ("repeated-order", "has become two sales"),
-    ("concurrent-orders", "has become two sales"),
-    ("repeated-payment", "Net paid is 25.65, but"),
-    ("concurrent-payments", "Net paid is 25.65, but"),
-    ("hold-until-paid", "`held` is false"),
-    ("repeated-refund", "Net paid is 39.4, but"),
-    ("unpaid-refund", "Net paid is 0, but"),
-    ("cancellation", "but the sales order isn't"),
-    ("late-cancellation", "the cancellation was accepted"),
-    ("nothing-to-cancel", "422: There is no such sale."),
-    ("tax", "The tax at 7 % is 0.7, but"),
-    ("amendment", "is to ship 2 in total"),
-    ("removed-line", "its `open` is still 1"),
-    ("changed-sku", "has replaced the product 'MUG'"),
-    ("hold", "`held` is true"),
-    ("reopening", "but the order is not"),
-    ("withdrawn-refund", "Net paid is 51.3, but"),
-    ("reversed-payment", "Net paid is 39.4, but"),
-    ("late-copy", "is to ship 2 in total"),
+/// The rules that have a receiver of the same name in `receivers/broken_receivers.py`.
+const BROKEN_RULES: [&str; 27] = [
+    "new-order",
+    "wrong-signature",
+    "old-signature",
+    "two-signatures",
+    "unknown-fields",
+    "lookup",
+    "missing-sale",
+    "report",
+    "repeated-order",
+    "concurrent-orders",
+    "repeated-payment",
+    "concurrent-payments",
+    "hold-until-paid",
+    "repeated-refund",
+    "unpaid-refund",
+    "cancellation",
+    "late-cancellation",
+    "nothing-to-cancel",
+    "tax",
+    "amendment",
+    "removed-line",
+    "changed-sku",
+    "hold",
+    "reopening",
+    "withdrawn-refund",
+    "reversed-payment",
+    "late-copy",
 ];
 
-/// The other receivers of that file, each with the rule that it breaks, and what that rule must say.
-#[rustfmt::skip]
-const FURTHER_FAILURES: [(&str, &str, &str); 10] = [
-    ("other-number", "report", "but the report is about erp-test/"),
-    ("cancels-and-declines", "late-cancellation", "The sale is cancelled, but the order is not"),
-    ("ships-the-rest", "late-cancellation", "`held` is false"),
-    ("ascii-only", "new-order", "401"),
-    ("unescaped-sql", "new-order", "'a new order' has failed"),
-    ("always-a-sku", "new-order", "'a new order' has failed"),
-    ("no-guests", "new-order", "second test order"),
-    ("no-shipping-charge", "report", "come to 46.4"),
-    ("always-gross", "report", "come to 75"),
-    ("one-tax-rate", "tax", "at 7 %"),
+/// The other receivers of that file, each with the rule that it breaks.
+const FURTHER_MISTAKES: [(&str, &str); 10] = [
+    ("other-number", "report"),
+    ("cancels-and-declines", "late-cancellation"),
+    ("ships-the-rest", "late-cancellation"),
+    ("ascii-only", "new-order"),
+    ("unescaped-sql", "new-order"),
+    ("always-a-sku", "new-order"),
+    ("no-guests", "new-order"),
+    ("no-shipping-charge", "report"),
+    ("always-gross", "report"),
+    ("one-tax-rate", "tax"),
 ];
 
 const ALL_STEPS: &str = r#"{"unknownOutcome":"resend","accepts":"all","reportsSales":true}"#;
@@ -120,26 +121,79 @@ async fn findings(url: &str, options: &str, only: &[String], staff: Option<Staff
     findings
 }
 
+/// Also masks the random part of the test orders' references.
+fn without_run_id(text: &str) -> String {
+    let run_id = Regex::new(r"[0-9a-f]{8}-(\d+)\b").expect("it is valid");
+    masked(run_id.replace_all(text, "[run]-$1"))
+}
+
 #[tokio::test]
 async fn each_rule_fails_a_receiver_that_breaks_it() {
     let ids: Vec<&str> = RULES.iter().map(|rule| rule.id).collect();
-    assert_eq!(ids, FAILURES.map(|(id, _)| id), "each rule needs a mistake");
+    assert_eq!(ids, BROKEN_RULES, "each rule needs a mistake");
 
     let receivers = Arc::new(SampleReceiver::start(Sample::BrokenErps));
-    let of_each_rule = FAILURES.map(|(id, expected)| (id, id, expected));
+    let of_each_rule = BROKEN_RULES.map(|id| (id, id));
 
-    for (mistake, id, expected) in of_each_rule.into_iter().chain(FURTHER_FAILURES) {
+    // The order numbers and the final sum depend on how the concurrent copies interleave.
+    let race_result = Regex::new(r"SO-\d+|[\d.]+\.$").expect("it is valid");
+
+    let mut failures = Vec::new();
+    for (mistake, id) in of_each_rule.into_iter().chain(FURTHER_MISTAKES) {
         let url = format!("http://{}/{mistake}/orders", receivers.address());
         let staff = staff_of(&receivers, Some(mistake));
         let findings = findings(&url, ALL_STEPS, &[id.to_owned()], Some(staff)).await;
 
         let finding = findings.last().expect("the rule was tried");
-        assert!(
-            matches!(&finding.verdict, Verdict::Failed(how) if how.contains(expected)),
-            "{finding}\n{}",
-            receivers.log()
-        );
+        let Verdict::Failed(how) = &finding.verdict else {
+            panic!("{mistake}: {finding}\n{}", receivers.log());
+        };
+        let how = if mistake.starts_with("concurrent-") {
+            race_result.replace_all(how, "[varies]")
+        } else {
+            how.into()
+        };
+        failures.push(format!("{mistake} => {how}"));
     }
+    assert_snapshot!(without_run_id(&failures.join("\n")), @r#"
+    new-order => A new order was taken for one that the receiver already has.
+    wrong-signature => The order returned 200 instead of 401.
+    old-signature => The order returned 200 instead of 401.
+    two-signatures => The step 'the right signature last' has failed: the ERP returned 401: The signature is wrong or too old.; check that both sides have the same secret and that their clocks agree, since the signature covers a timestamp
+    unknown-fields => The step 'an order with new fields' has failed: the ERP returned 400: Unknown field.
+    lookup => The lookup of a sale must get a 200 that is no HTML page.
+    missing-sale => Only a 404 with {"code": "sale_not_found"} tells the service that a sale is missing.
+    report => The report is invalid. /sale/complete: Unknown field. Expected one of: status, finished, held, lines, shipments, documents, toInvoice, payments, refunds, reversals.
+    repeated-order => One order has become two sales: SO-5 and SO-6.
+    concurrent-orders => One order has become two sales: [varies] and [varies].
+    repeated-payment => Net paid is 25.65, but `payments` less `refunds` and `reversals` come to 76.95.
+    concurrent-payments => Net paid is 25.65, but `payments` less `refunds` and `reversals` come to [varies]
+    hold-until-paid => The goods may not ship, but `held` is false.
+    repeated-refund => Net paid is 39.4, but `payments` less `refunds` and `reversals` come to 15.6.
+    unpaid-refund => Net paid is 0, but `payments` less `refunds` and `reversals` come to -11.9.
+    cancellation => The order is cancelled, but the sales order isn't.
+    late-cancellation => Goods have left, but the cancellation was accepted. Respond 422.
+    nothing-to-cancel => The step 'the cancellation' has failed: the ERP returned 422: There is no such sale.
+    tax => The tax at 7 % is 0.7, but the `taxes` of the documents come to 3.591.
+    amendment => The line '1' is to ship 2 in total, but its `shipped` and `open` come to 3.
+    removed-line => A line was removed from the order, but its `open` is still 1.
+    changed-sku => The amendment has replaced the product 'MUG', but its line still has that `sku`.
+    hold => The goods may ship, but `held` is true.
+    reopening => The sale is cancelled, but the order is not.
+    withdrawn-refund => Net paid is 51.3, but `payments` less `refunds` and `reversals` come to 39.4.
+    reversed-payment => Net paid is 39.4, but `payments` less `refunds` and `reversals` come to 15.6.
+    late-copy => The line '1' is to ship 2 in total, but its `shipped` and `open` come to 3.
+    other-number => The order was accepted as SO-5, but the report is about erp-test/[run]-5.
+    cancels-and-declines => The sale is cancelled, but the order is not.
+    ships-the-rest => The goods may not ship, but `held` is false.
+    ascii-only => The step 'a new order' has failed: the ERP returned 401: The signature is wrong or too old.; check that both sides have the same secret and that their clocks agree, since the signature covers a timestamp
+    unescaped-sql => The step 'a new order' has failed: the connection closed before the ERP's response was complete
+    always-a-sku => The step 'a new order' has failed: the connection closed before the ERP's response was complete
+    no-guests => Only the second test order fails. It has net prices and a guest as its customer. The step 'a new order' has failed: the connection closed before the ERP's response was complete
+    no-shipping-charge => The net sale is 51.3, but `documents` and `toInvoice` come to 46.4.
+    always-gross => Only the second test order fails. It has net prices and a guest as its customer. The net sale is 86.85, but `documents` and `toInvoice` come to 75.
+    one-tax-rate => The tax at 7 % is 0.7, but the `taxes` of the documents come to 0.
+    "#);
 }
 
 #[tokio::test]
@@ -202,16 +256,14 @@ fn connect(database: &Database, address: impl Display) {
     assert!(output.status.success(), "{output:?}");
 }
 
-/// Asserts the exit code of `erp test` with these options, and that it prints each of the texts.
-fn assert_prints(database: &Database, options: &str, code: i32, texts: &[&str]) {
+/// Runs `erp test` with these options, asserts its exit code and returns what it printed.
+fn erp_test(database: &Database, options: &str, code: i32) -> String {
     let output = run(database, format!("erp test {options}").trim());
 
     let printed = [output.stdout, output.stderr].concat();
     let printed = String::from_utf8(printed).expect("it prints text");
     assert_eq!(output.status.code(), Some(code), "{printed}");
-    for text in texts {
-        assert!(printed.contains(text), "no '{text}' in\n{printed}");
-    }
+    without_run_id(&printed)
 }
 
 #[tokio::test]
@@ -233,9 +285,15 @@ async fn assert_passes_every_rule(sample: Sample) {
     for finding in &findings {
         assert_eq!(finding.verdict, Verdict::Passed, "{finding}");
     }
-    let summary = Summary(&findings).to_string();
-    assert!(summary.starts_with("passed "), "{summary}");
-    assert!(summary.ends_with(" 0 failed, 0 not tested."), "{summary}");
+    insta::allow_duplicates! {
+        assert_snapshot!(Summary(&findings).to_string(), @"
+        passed      Step 1: Receive orders   17 passed, 0 failed, 0 not tested
+        passed      Step 2: Follow changes   8 passed, 0 failed, 0 not tested
+        passed      Step 3: Report the sale  2 passed, 0 failed, 0 not tested
+
+        27 passed, 0 failed, 0 not tested.
+        ");
+    }
 }
 
 #[test]
@@ -245,7 +303,11 @@ fn the_command_passes_the_sample_with_an_integrators_own_order() {
     let receiver = SampleReceiver::start(Sample::Erp);
     connect(&database, receiver.address());
 
-    assert_prints(&database, "", 2, &["This test creates", "add --yes"]);
+    assert_snapshot!(erp_test(&database, "", 2), @"
+    This test creates about 40 orders in the ERP at http://127.0.0.1:[port], with payments and refunds, and doesn't remove them. Their references begin with 'erp-test/'.
+
+    order-service: nothing was sent; if that ERP is a staging system, add --yes
+    ");
     assert_eq!(receiver.log(), "", "nothing is sent without --yes");
 
     let order = json!({
@@ -261,13 +323,50 @@ fn the_command_passes_the_sample_with_an_integrators_own_order() {
 
     // The command has no input, so nobody does the two tasks of staff.
     let options = format!("--yes --staff --order {}", file.path().display());
-    let printed = [
-        "Ship at least one piece of erp-test/",
-        "INCOMPLETE  Step 1",
-        "passed      Step 2",
-        "25 passed, 0 failed, 2 not tested.",
-    ];
-    assert_prints(&database, &options, 0, &printed);
+    assert_snapshot!(erp_test(&database, &options, 0), @"
+    This test creates about 40 orders in the ERP at http://127.0.0.1:[port], with payments and refunds, and doesn't remove them. Their references begin with 'erp-test/'.
+
+    passed      new-order            Each new order becomes a sale
+    passed      wrong-signature      A wrong signature gets 401
+    passed      old-signature        A signature that is ten minutes old gets 401
+    passed      two-signatures       One right signature of two is enough
+    passed      unknown-fields       A field of a later version is ignored
+    passed      lookup               A lookup finds a sale only if it exists, and may not be cached
+    passed      missing-sale         A missing sale has the code sale_not_found
+    passed      report               The report of a new sale is valid, and agrees with its order and its number
+    passed      repeated-order       A repeated order is one sale, also under new ids
+    passed      concurrent-orders    Copies of an order that arrive at once are one sale
+    passed      repeated-payment     Each payment is booked once, also under new ids
+    passed      concurrent-payments  Copies of a payment that arrive at once are booked once
+    passed      hold-until-paid      An order that waits for its payment is held until then
+    passed      repeated-refund      A refund is booked once, and its piece does not ship
+    passed      unpaid-refund        A refund books only the money that has gone back
+    passed      cancellation         A cancellation cancels the sale, and can be repeated
+
+    Ship at least one piece of erp-test/[run]-22 in the ERP. Then press Enter, or type 'skip'.
+    not tested  late-cancellation    A cancellation is declined once goods have left
+                Your staff have skipped their task.
+    passed      nothing-to-cancel    The cancellation of an unknown order is accepted
+
+    Invoice all of erp-test/[run]-24 in the ERP, after shipping it if you must. Then press Enter, or type 'skip'.
+    not tested  tax                  An invoice has the order's tax
+                Your staff have skipped their task.
+    passed      amendment            An amendment changes the sale, and can be repeated
+    passed      removed-line         A line that an amendment removes does not ship
+    passed      changed-sku          An amendment changes the product of a line
+    passed      hold                 A hold stops the goods, and its release lets them go
+    passed      reopening            A reopened order is an active sale again
+    passed      withdrawn-refund     A withdrawn refund is undone, and stays undone
+    passed      reversed-payment     A chargeback is booked once, and stops the goods
+    passed      late-copy            A late copy of an older message changes nothing
+
+    INCOMPLETE  Step 1: Receive orders   15 passed, 0 failed, 2 not tested
+    passed      Step 2: Follow changes   8 passed, 0 failed, 0 not tested
+    passed      Step 3: Report the sale  2 passed, 0 failed, 0 not tested
+
+    25 passed, 0 failed, 2 not tested.
+    WARNING: 2 of the 27 rules are NOT TESTED. The receiver may break any of them.
+    ");
 
     let products = receiver
         .database()
@@ -278,18 +377,42 @@ fn the_command_passes_the_sample_with_an_integrators_own_order() {
     // This receiver reports no sales, so the connection promises too much.
     let minimal_receiver = SampleReceiver::start(Sample::MinimalErp);
     connect(&database, minimal_receiver.address());
-    let evidence = [
-        "FAILED      report",
-        "Guide: docs/guides/webhooks.md#step-3-report-the-sale",
+    let printed = erp_test(&database, "--yes --only report,cancellation", 1);
+    for evidence in [
         r#"{"type":"order.created","reference":"erp-test/"#,
         "> GET /orders/erp-test%2F",
         "< 200 {",
-        "the rule 'report' has failed",
-        "FAILED      Step 3",
-        "1 passed, 1 failed, 25 not tested.",
-    ];
-    assert_prints(&database, "--yes --only report,cancellation", 1, &evidence);
+    ] {
+        assert!(printed.contains(evidence), "no '{evidence}' in\n{printed}");
+    }
+    let without_bodies: Vec<&str> = printed
+        .lines()
+        .filter(|line| !line.contains("{\""))
+        .collect();
+    assert_snapshot!(without_bodies.join("\n"), @"
+    This test creates about 40 orders in the ERP at http://127.0.0.1:[port], with payments and refunds, and doesn't remove them. Their references begin with 'erp-test/'.
+
+    passed      new-order            Each new order becomes a sale
+    FAILED      report               The report of a new sale is valid, and agrees with its order and its number
+                The response to the lookup has no `sale`.
+                Guide: docs/guides/webhooks.md#step-3-report-the-sale
+                > POST /orders (the order)
+                > GET /orders/erp-test%2F[run]-5 (the report)
+    not tested  cancellation         A cancellation cancels the sale, and can be repeated
+                The receiver has accepted the messages, but their effect is unknown: the rule 'report' has failed.
+
+    INCOMPLETE  Step 1: Receive orders   1 passed, 0 failed, 16 not tested
+    NOT TESTED  Step 2: Follow changes   0 passed, 0 failed, 8 not tested
+    FAILED      Step 3: Report the sale  0 passed, 1 failed, 1 not tested
+
+    1 passed, 1 failed, 25 not tested.
+    WARNING: 25 of the 27 rules are NOT TESTED. The receiver may break any of them.
+    ");
 
     connect(&database, UNREACHABLE);
-    assert_prints(&database, "--yes", 2, &["could not connect"]);
+    assert_snapshot!(erp_test(&database, "--yes", 2), @"
+    This test creates about 40 orders in the ERP at http://127.0.0.1:[port], with payments and refunds, and doesn't remove them. Their references begin with 'erp-test/'.
+
+    order-service: could not connect to the ERP at 127.0.0.1:[port]: connection refused
+    ");
 }

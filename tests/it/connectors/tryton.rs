@@ -13,6 +13,7 @@ use support::db_test;
 use support::process;
 use support::relay::{FAST, ManualRelay, SECRET, make_due, operation, order, outcomes, set};
 use support::scripted::Action;
+use support::snapshot::masked;
 use support::tryton::{FakeTryton, OPTIONS};
 use support::world::{TENANT, World};
 
@@ -658,7 +659,11 @@ async fn a_connection_to_tryton_is_set_and_checked(world: World) {
         "SHIPPING",
     ];
     let (done, said) = run(&[&set[..], &full].concat());
-    assert!(done && said.contains("connected to 'tryton'"), "{said}");
+    assert!(done, "{said}");
+    assert_snapshot!(masked(said), @"
+    tenant 'acme' is connected to 'tryton'; 0 messages are pending
+    restart the service if it was already running when ORDERS_SECRET_HOOK was set
+    ");
     let options = r#"{"webShop":1,"target":"draft","payments":"note","units":{"XBX":4},"taxes":{"7":2,"DE:7":3},"skus":{"shipping":"SHIPPING"}}"#;
     let rows = format!("{:?}", world.rows("SELECT options FROM connections"));
     assert!(

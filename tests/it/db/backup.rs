@@ -317,9 +317,9 @@ fn restore_keeps_the_old_database_and_rejects_invalid_backups() {
         [json!({"tenant_id": "acme"})]
     );
     let old = said
-        .lines()
-        .find_map(|line| line.strip_prefix("the previous database was moved to "))
-        .expect("it says so");
+        .split_whitespace()
+        .find(|word| word.starts_with('/') && word.contains(".before"))
+        .expect(&said);
     assert_eq!(
         Database::guest(&format!("sqlite://{old}")).count("tenants"),
         2

@@ -358,12 +358,8 @@ async fn a_new_schema_earlier_in_the_search_path_hides_no_order(world: World) {
          ALTER TABLE order_names OWNER TO postgres; GRANT ALL ON order_names TO shop",
     );
     fixture.disconnect("the search path lacks the schema").await;
-    assert!(
-        migrate("")
-            .expect_err("new tables would hide ours")
-            .to_string()
-            .contains("schema public")
-    );
+    let error = migrate("").expect_err("new tables would hide ours");
+    assert_snapshot!(error.to_string(), @"this role's tables are in the schema public, which is not in its search_path; fix the search_path, or set one in DATABASE_URL for a second installation");
 
     rows.execute("ALTER ROLE shop RESET search_path; CREATE SCHEMA second AUTHORIZATION shop");
     assert!(

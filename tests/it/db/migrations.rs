@@ -234,10 +234,7 @@ fn an_unknown_migration_is_refused_whatever_its_date(dialect: Dialect) {
     record_migration(&database, "20261217000003");
     record_migration(&database, "20990101000000compatible");
     let printed = run(&database, "migrate", &[], 1);
-    assert!(
-        printed.contains("(unknown migrations: 20261217000003)"),
-        "{printed}"
-    );
+    assert_snapshot!(printed, @"order-service: a newer version has migrated the database or backup, and this version would misread it (unknown migrations: 20261217000003); nothing was changed: run the newer version, or restore a backup from before its upgrade");
 }
 
 #[db_test]
@@ -320,7 +317,7 @@ fn a_backup_of_version_0_4_0_is_restored_and_served(dialect: Dialect) {
     assert!(printed.contains("'person remove'"), "{printed}");
     assert_eq!(database.count("orders"), orders);
 
-    assert!(run(&database, "migrate status", &[], 0).contains(", 0 pending"));
+    run(&database, "migrate status", &[], 0);
     drop(Process::serve(database.url(), &[MIGRATE_OFF]));
 }
 

@@ -8,9 +8,11 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use support::db_test;
 use support::erp::{FakeErp, Step};
+use support::html;
 use support::http::{Caller, send};
 use support::relay::{self, ManualRelay, connect_sandbox};
 use support::scripted::Scripted;
+use support::snapshot::masked;
 use support::woocommerce::{CHANNEL, Woo, inbox, work};
 use support::world::{TENANT, World};
 
@@ -315,9 +317,8 @@ async fn a_webhook_erp_learns_that_a_refund_credits_nothing(world: World) {
         ],
         ["10", "10", "0"]
     );
-    assert!(
-        has_only(&world, "change_rejected") && text(&world).contains("1 of 'Mug' instead of 2")
-    );
+    assert!(has_only(&world, "change_rejected"));
+    assert_snapshot!(masked(text(&world)), @"The ERP did not apply a change: 1 of 'Mug' instead of 2; the customer pays 10.00 EUR instead of 20.00 EUR. Make the change in the ERP by hand, then choose Done. Its sales order in the ERP is SO-1. This kind of ERP doesn't support changes to an exported order.");
     close(&world).await;
     assert_settled(&world, 10, 1);
 }
@@ -416,10 +417,8 @@ async fn a_dispute_after_shipping_offers_the_reversal_and_never_infers_it(world:
     let order_id = world.rows("SELECT order_id FROM orders")[0]["order_id"].clone();
     let path = format!("/desk/orders/{}", order_id.as_str().expect("an id"));
     let page = crate::desk::page_at(&world, &path).await;
-    assert!(
-        page.contains(r#"bad">Disputed<"#) && page.contains("In WooCommerce: <strong>on-hold<"),
-        "{page}"
-    );
+    assert_snapshot!(html::text(&page, ".badges .badge.bad"), @"Disputed");
+    assert_snapshot!(html::text(&page, "#state .heading p"), @"The ERP has it as SANDBOX-74180362 · since [time] · Paid · Shipped · In WooCommerce: on-hold");
 
     charge_back(&world).await;
     save(&world, &shop, &mugs(14, "failed", 2)).await;
@@ -443,7 +442,7 @@ async fn an_erp_that_cannot_be_told_of_a_reversal_is_stopped_by_hand(world: Worl
     assert_snapshot!(text(&world), @"The order can't ship: it is paid, but on hold or marked as refunded in the shop. Its sales order in the ERP is SO-1. This kind of ERP can't hold goods. Stop the delivery there by hand, and release it once the order is allowed to ship. Has the customer taken the money back? Yes: record the reversal here and don't issue a refund. No, the money never arrived: withdraw the payment here, which makes the order unpaid again. No, and the order should be delivered: resume the order in the shop. No, and it shouldn't be delivered: cancel the order.");
 
     charge_back(&world).await;
-    assert!(has_only(&world, "payment_reversed") && text(&world).contains("by hand"));
+    assert!(has_only(&world, "payment_reversed"));
     assert_snapshot!(text(&world), @"A payment was reversed, so the customer owes money again (20.00 EUR). Its sales order in the ERP is SO-1. This kind of ERP can't hold goods. Stop the delivery there by hand, and release it once the order is allowed to ship. Will the customer pay this amount? Yes: record it here as an additional payment once it arrives. No: cancel the order. No, but the goods should ship unpaid: choose Done, which accepts the loss.");
     assert_eq!(types(&erp), ["order.created", "payment.received"]);
 

@@ -42,10 +42,8 @@ async fn an_unread_pickup_point_is_reported_once_and_a_setting_reads_it(world: W
         .issue
         .technical_text()
         .expect("it has a command");
-    assert!(
-        advice.contains(command) && advice.contains("replaces"),
-        "{advice}"
-    );
+    assert!(advice.contains(command), "{advice}");
+    assert_snapshot!(advice, @r#"To read it, run `order-service shop change --tenant acme --channel 'woocommerce/sk' --setting 'pickupPoint=["_carrier_locker"]'`. This replaces the setting's list, so also include the keys that 'shop show' lists for it. 'shop check' lists all unused fields."#);
 
     let check = ["shop", "check", "--tenant", TENANT, "--channel", CHANNEL];
     let said = String::from_utf8(process::run(world.database().url(), &check, &[SECRET]).stdout)
@@ -57,10 +55,7 @@ async fn an_unread_pickup_point_is_reported_once_and_a_setting_reads_it(world: W
       _gift_card_text: filled in 2
     not polled for changes: 'shop set' had no --url
     ");
-    assert!(
-        said.contains("_gift_card_text: filled in 2\n") && !said.contains("Kim"),
-        "{said}"
-    );
+    assert!(!said.contains("Kim"), "{said}");
 
     close_all(&world);
     expire(&world);

@@ -3,6 +3,7 @@
 use std::process::Output;
 
 use insta::assert_snapshot;
+use regex::Regex;
 use serde_json::{Value, json};
 
 use super::poll::KEY;
@@ -12,6 +13,7 @@ use support::http::send;
 use support::process;
 use support::relay::FAST;
 use support::scripted::{Action, Behaviour, Scripted};
+use support::snapshot::masked;
 use support::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox};
 use support::world::{TENANT, World};
 
@@ -221,12 +223,20 @@ async fn connect_creates_and_repairs_only_our_webhooks(world: World) {
         ],
     );
     let said = String::from_utf8_lossy(&[connected.stdout, connected.stderr].concat()).into_owned();
-    assert!(
-        connected.status.success()
-            && !said.contains("restart")
-            && !said.contains("is connected to"),
-        "{said}"
-    );
+    assert!(connected.status.success(), "{said}");
+    let day = Regex::new(r"\d{4}-\d\d-\d\d").unwrap();
+    assert_snapshot!(masked(day.replace(&said, "[day]")), @"
+    shop 'woocommerce/sk' is registered, and polled for orders
+    all orders that were placed since [day], 00:00 UTC, are imported
+    webhook order.created: kept
+    webhook order.updated: created
+    webhook order.deleted: created
+    webhook order.restored: created
+    shop 'woocommerce/sk' is notified through 'woocommerce'; 0 messages are pending
+    shipments and cancellations are reported to the shop, which emails its customers
+    the shop is connected, and its webhooks go to http://127.0.0.1:[port]/v1/shops/[id]
+    The settings have changed. To import orders that the old settings skipped, add --from with their date.
+    ");
     let created = webhooks();
     assert_eq!((created.len(), &created[0]), (5, &foreign));
     assert!(!json!(created).to_string().contains("cs_2"));

@@ -2,6 +2,7 @@
 
 use super::poll::{Api, connect, order, poll};
 use super::{close_all, codes, has_only, text};
+use insta::assert_snapshot;
 use support::db_test;
 use support::scripted::{Action, Scripted};
 use support::world::World;
@@ -33,7 +34,9 @@ async fn an_issue_names_the_place_of_each_order_until_it_is_listed(world: World)
             (5, vec!["order_not_listed".to_owned(); 3])
         );
     }
-    assert!(text(&world).contains("between 2026-12-17 07:00 and 2026-12-17 07:20 UTC"));
+    let texts = text(&world);
+    let earliest = texts.lines().find(|line| line.contains("2026-12-17 07:00"));
+    assert_snapshot!(earliest.expect(&texts), @"An order or its latest change may be missing here, because the shop crashes when it lists an order that was changed between 2026-12-17 07:00 and 2026-12-17 07:20 UTC, after the order 41, before the order 41. Ask your administrator to fix the shop. The order will then arrive automatically. Choose Done only if the order shouldn't be delivered or you've entered it by hand. The shop responds with the status 500; its PHP has crashed, and its error log has the cause.");
     assert_eq!(world.count("shops WHERE poll_error IS NULL"), 1);
 
     // The cursor is far behind the order 1004 by now.

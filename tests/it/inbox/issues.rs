@@ -124,7 +124,17 @@ async fn a_huge_order_is_one_short_entry(world: World) {
         .expect(200)
         .json();
     assert_eq!(page["issues"].as_array().map(Vec::len), Some(3));
-    assert!(page.to_string().contains("more than 2000 entries") && page.to_string().len() < 4_000);
+    assert!(page.to_string().len() < 4_000);
+    let issues = page["issues"].as_array().unwrap().iter();
+    let mut details: Vec<&str> = issues
+        .filter_map(|issue| issue["detail"].as_str())
+        .collect();
+    details.sort_unstable();
+    assert_snapshot!(details.join("\n"), @"
+    The order wasn't imported, because the service doesn't recognise its status 'odd'. If the customer completed the purchase, choose Import. Otherwise, choose Done. To always import this status, add it to 'bought' with 'shop set --settings'.
+    The shop sent a message that can't be read as an order. Ask your administrator to check the shop's webhooks. The order has more than 2000 entries in 'fee_lines'. Enter it by hand.
+    The shop sent a message that can't be read as an order. Ask your administrator to check the shop's webhooks. The shop sent an error instead of an order: It has no id. Either the order was deleted before it was sent, or the user who created the webhook no longer exists: then save the webhook again.
+    ");
 }
 
 #[db_test(either)]
@@ -241,11 +251,8 @@ async fn an_order_with_too_many_values_is_an_issue(world: World) {
         &order("23a", json!({"plugin": vec![0; 100_000]})),
     )
     .await;
-    assert!(
-        world.count("orders") == 0 && text(&world).contains("values"),
-        "{:?}",
-        codes(&world)
-    );
+    assert_eq!(world.count("orders"), 0);
+    assert_snapshot!(text(&world), @"The shop sent a message that can't be read as an order. Ask your administrator to check the shop's webhooks. The shop sent invalid JSON: line 1, column 202885: there are more than 100000 values; send fewer.");
 }
 
 #[db_test(either)]
@@ -289,7 +296,7 @@ async fn a_long_text_is_read_once_for_all_refunds(world: World) {
         ),
     )
     .await;
-    assert!(text(&world).contains("refunds (2000 in total)"));
+    assert_snapshot!(text(&world), @"The order's refunds (2000 in total) weren't sent to the ERP, because there are too many or one can't be read. Book any missing refunds in the ERP by hand. Don't create a credit note for any part that only returns an overpayment. Remove any refunded goods that haven't shipped from the delivery order. Then choose Done.");
 }
 
 #[db_test(either)]

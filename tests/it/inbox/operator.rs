@@ -82,11 +82,7 @@ async fn an_order_with_a_custom_status_can_be_imported_by_an_operator(world: Wor
     order["status"] = json!("gift-wrapped");
     shop.send_order(&order).await;
     work(&world, &inbox).await;
-    assert!(
-        text(&world).contains("its status 'gift-wrapped'"),
-        "{:?}",
-        codes(&world)
-    );
+    assert_snapshot!(text(&world), @"The order wasn't imported, because the service doesn't recognise its status 'gift-wrapped'. If the customer completed the purchase, choose Import. Otherwise, choose Done. To always import this status, add it to 'bought' with 'shop set --settings'.");
     let desk = world.caller(TENANT, "anna", DESK);
     let page = desk.get("/v1/issues").await.expect(200).json();
     let path = format!(
@@ -163,7 +159,7 @@ async fn too_many_refunds_are_one_issue_in_matrix(world: World) {
         found.push(codes(&world).len());
     }
     assert_eq!(found, [0, 1, 1, 1]);
-    assert!(text(&world).contains("refunds (1001 in total)"));
+    assert_snapshot!(text(&world), @"The order's refunds (1001 in total) weren't sent to the ERP, because there are too many or one can't be read. Book any missing refunds in the ERP by hand. Don't create a credit note for any part that only returns an overpayment. Remove any refunded goods that haven't shipped from the delivery order. Then choose Done.");
 }
 
 #[db_test(either)]

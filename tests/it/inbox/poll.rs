@@ -701,7 +701,7 @@ async fn first_day_applies_to_the_purchase_date(world: World) {
         &[Action::Page(503), Action::Garbage],
     );
     poll(&world).await;
-    assert!(text(&world).contains("the status 503"));
+    assert_snapshot!(text(&world), @"The order wasn't imported, because it may have been placed before the import start date. If the order should be delivered and isn't in the ERP, choose Import. Otherwise, choose Done. The shop responds with the status 503 ('Proxy error'); the request will be retried.");
     poll(&world).await;
     assert_snapshot!(text(&world), @"The order wasn't imported, because it may have been placed before the import start date. If the order should be delivered and isn't in the ERP, choose Import. Otherwise, choose Done. The shop's response is not what was requested ('not JSON'): is it in maintenance, or not a WooCommerce?");
     poll(&world).await;

@@ -1,5 +1,6 @@
 //! An order that the ERP rejected needs attention until it is re-exported, cancelled or resolved.
 
+use insta::assert_snapshot;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -7,8 +8,10 @@ use crate::desk::repairs::Operator;
 use crate::issues::list;
 use support::db_test;
 use support::erp::{FakeErp, Step};
+use support::html;
 use support::http::{Caller, Response, send};
 use support::relay::{ManualRelay, create, operation, order, shop_with};
+use support::snapshot::masked;
 use support::world::World;
 
 /// An order that the ERP rejected, with a payment that waits for it: the order, its operation, and
@@ -259,7 +262,12 @@ async fn an_abandoned_order_is_never_exported_again(world: World) {
         .await
         .expect(409)
         .text();
-    assert!(page.contains("already abandoned"), "{page}");
+    assert_snapshot!(masked(html::text(&page, "main p")), @"
+    An operator has already abandoned the order, and the ERP does not have it.
+    Go back and reload the page to see the current state.
+    Back to the desk
+    Trace ID [id]
+    ");
 
     relay.drain(&world).await;
     assert_eq!(order(&shop, &order_id).await["status"], "rejected");

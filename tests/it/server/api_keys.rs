@@ -92,7 +92,7 @@ async fn api_keys_are_managed_while_the_service_runs(world: World) {
         (fields[1], fields[2], fields[3]),
         ("acme", "till", "orders:write,orders:read")
     );
-    assert_eq!(fields[5..], ["valid", "never used"]);
+    assert_snapshot!(fields[5..].join(" | "), @"valid | never used");
 
     let revoke = |id: &str| process::run(database.url(), &["key", "revoke", id], &[]);
     let said = printed(&revoke(fields[0]));
@@ -106,11 +106,9 @@ async fn api_keys_are_managed_while_the_service_runs(world: World) {
         .await
         .expect(401);
     reader.get("/v1/orders").await.expect(200);
-    assert!(
-        list()
-            .lines()
-            .any(|line| line.starts_with(fields[0]) && line.contains("\tended "))
-    );
+    let listed = list();
+    let revoked = listed.lines().find(|line| line.starts_with(fields[0]));
+    assert_snapshot!(masked(key_state(revoked.expect(&listed))), @"ended [time] | never used");
     assert_snapshot!(failed(&revoke(fields[0])).replace(fields[0], "[key]"), @"order-service: no valid key has the ID '[key]'; see 'key list'");
     assert_snapshot!(failed(&add("orders:everything")), @"order-service: unknown scope 'orders:everything'; valid scopes: orders:read, orders:write, payments:read, payments:write, shipments:read, shipments:write, cancellations:write, checks:write, stock:read, stock:write, messages:read, messages:write, operations:read, operations:manage");
     let bad = [
@@ -150,7 +148,7 @@ async fn an_expired_key_is_rejected_like_a_revoked_one(world: World) {
         Some(printed(&add("90d")).trim().to_owned()),
     );
     let listed = || printed(&process::run(database.url(), &["key", "list"], &[]));
-    assert!(listed().contains("\tvalid until "), "{}", listed());
+    assert_snapshot!(masked(key_state(listed().lines().last().unwrap())), @"valid until [time] | never used");
     till.post("/v1/orders", "one", &smallest())
         .await
         .expect(201);
@@ -212,12 +210,16 @@ async fn last_use_of_a_key_is_stored_in_the_background(world: World) {
     world.restart(&[]).await;
     assert_ne!(last_use(), first_use, "a later use on the same day shows");
     let list = printed(&process::run(world.database().url(), &["key", "list"], &[]));
-    assert_eq!(
-        (
-            list.matches("\tused 2").count(),
-            list.matches("\tnever used").count()
-        ),
-        (1, 1),
-        "{list}"
-    );
+    let mut states: Vec<String> = list.lines().map(key_state).collect();
+    states.sort();
+    assert_snapshot!(masked(states.join("\n")), @"
+    VALIDITY | LAST USE
+    valid | never used
+    valid | used [time]
+    ");
+}
+
+/// The validity and last use in a line of `key list`.
+fn key_state(line: &str) -> String {
+    line.split('\t').skip(5).collect::<Vec<_>>().join(" | ")
 }

@@ -311,10 +311,11 @@ fn mail_change_keeps_what_it_does_not_name() {
     mail(&format!("set --kind smtp --from a@shop.example {login}")).expect("it is valid");
 
     let printed = mail("change --from b@shop.example").expect("it is valid");
-    assert!(
-        printed.ends_with("removed: --from a@shop.example\nadded: --from b@shop.example\n"),
-        "{printed}"
-    );
+    assert_snapshot!(masked(printed), @"
+    tenant 'acme' is connected to 'smtp'; 0 messages are pending
+    removed: --from a@shop.example
+    added: --from b@shop.example
+    ");
 
     let mut errors = Vec::new();
     for change in ["--remove user", "--url smtp://127.0.0.2:25"] {

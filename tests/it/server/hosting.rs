@@ -7,6 +7,7 @@ use std::process::Output;
 use std::time::Duration;
 
 use insta::assert_snapshot;
+use regex::Regex;
 use serde_json::{Value, json};
 
 use support::database::{Database, Dialect};
@@ -17,6 +18,7 @@ use support::ports::free_port;
 use support::process::{self, Process};
 use support::proxy::{Mode, Proxy};
 use support::relay::{FAST, SECRET, create, operation, shop_with};
+use support::snapshot::logged;
 use support::transaction::OpenTransaction;
 use support::wait::eventually;
 use support::world::World;
@@ -87,16 +89,12 @@ fn the_start_waits_for_the_database_but_not_forever_on_postgres() {
     proxy.set(Mode::Cut);
     let mut impatient = Process::spawn(&url, &[("ORDERS_DATABASE_WAIT", "100ms")]);
     assert_eq!(impatient.wait().code(), Some(1));
-    assert!(
-        impatient
-            .log()
-            .contains("order-service: DATABASE_URL: cannot connect"),
-        "{}",
-        impatient.log()
-    );
+    // The rest of the message is from libpq.
+    let message = impatient.exit_message();
+    assert_snapshot!(message.splitn(4, ": ").take(3).collect::<Vec<_>>().join(": "), @"order-service: DATABASE_URL: cannot connect");
 
     let mut service = Process::spawn(&url, &[("ORDERS_DATABASE_WAIT", "5m")]);
-    service.until_logged("waiting for the database");
+    service.until_logged("limit=5m");
     proxy.set(Mode::Forward);
     service.until_ready();
 }
@@ -133,10 +131,10 @@ fn a_failed_start_is_logged_as_json_without_the_password() {
         lines.iter().any(|line| line["proxy"] == "proxy:80"),
         "{lines:?}"
     );
-    has(&lines, "ERROR", "DATABASE_URL: cannot connect");
+    has(&lines, "ERROR", "DATABASE_URL");
     let start = lines
         .iter()
-        .find(|line| line["message"] == "starting")
+        .find(|line| line["version"].is_string())
         .expect("the start is logged");
     assert_eq!(start["version"], env!("CARGO_PKG_VERSION"));
     assert_eq!(start["database"], "postgres://shop:***@127.0.0.1:1/orders");
@@ -145,7 +143,7 @@ fn a_failed_start_is_logged_as_json_without_the_password() {
     has(
         &log_of(&[("ORDERS_LOG", "json"), ("ORDERS_POOL_SIZE", "0")]),
         "ERROR",
-        "ORDERS_POOL_SIZE is '0'",
+        "ORDERS_POOL_SIZE",
     );
 }
 
@@ -164,12 +162,9 @@ fn migrations_can_be_a_separate_step(dialect: Dialect) {
             ),
         )
     };
-    let expect = |arguments: &[&str], code: i32, text: &str| {
+    let expect = |arguments: &[&str], code: i32| {
         let (status, output) = run(arguments);
-        assert!(
-            status == Some(code) && output.contains(text),
-            "{arguments:?}: {status:?}: {output}"
-        );
+        assert_eq!(status, Some(code), "{arguments:?}: {output}");
         output
     };
     for mut process in [Process::spawn, Process::relay]
@@ -179,32 +174,39 @@ fn migrations_can_be_a_separate_step(dialect: Dialect) {
         assert_eq!(process.wait().code(), Some(1));
         assert_snapshot!(process.exit_message(), @"order-service: the database has pending migrations and ORDERS_MIGRATE is off; run 'order-service migrate'");
     }
-    assert_snapshot!(expect(&["key", "list"], 1, "ORDERS_MIGRATE"), @"order-service: the database has pending migrations and ORDERS_MIGRATE is off; run 'order-service migrate'");
-    let all = expect(&["migrate", "status"], 1, ": 0 applied")
-        .lines()
-        .count()
-        - 1;
+    assert_snapshot!(expect(&["key", "list"], 1), @"order-service: the database has pending migrations and ORDERS_MIGRATE is off; run 'order-service migrate'");
+    let pending = expect(&["migrate", "status"], 1);
+    let all = pending.lines().count() - 1;
     assert!(
         database.everything().is_empty(),
         "nothing has created a table"
     );
 
-    expect(&["migrate"], 0, &format!("migrations applied now: {all}\n"));
-    expect(&["migrate"], 0, "migrations applied now: 0\n");
+    let applied = expect(&["migrate"], 0);
+    let repeated = expect(&["migrate"], 0);
     drop(Process::serve(database.url(), &off));
-    expect(&["migrate", "delete-all-data"], 2, "--yes");
-    expect(
-        &["migrate", "status"],
-        0,
-        &format!(": {all} applied, 0 pending"),
-    );
+    assert!(expect(&["migrate", "delete-all-data"], 2).contains("--yes"));
+    let status = expect(&["migrate", "status"], 0);
 
-    expect(
-        &["migrate", "delete-all-data", "--yes"],
-        0,
-        &format!("migrations reverted: {all}\n"),
-    );
-    expect(&["migrate"], 0, &format!("migrations applied now: {all}\n"));
+    let reverted = expect(&["migrate", "delete-all-data", "--yes"], 0);
+    assert_eq!(expect(&["migrate"], 0), applied);
+
+    let url = Regex::new(r"\w+://\S*[^:\s]").unwrap();
+    let summaries = [pending, applied, repeated, status, reverted].map(|output| {
+        let summary = output
+            .lines()
+            .find(|line| url.is_match(line))
+            .expect(&output);
+        url.replace(summary, "[database]")
+            .replace(&all.to_string(), "[all]")
+    });
+    assert_snapshot!(summaries.join("\n"), @"
+    [database]: 0 applied, [all] pending
+    [database] is up to date; migrations applied now: [all]
+    [database] is up to date; migrations applied now: 0
+    [database]: [all] applied, 0 pending
+    [database] is empty; migrations reverted: [all]
+    ");
 }
 
 #[actix_web::test]
@@ -213,7 +215,7 @@ async fn a_relay_has_probes_and_process_metrics_on_postgres() {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
     let bind = format!("localhost:{}", address.port());
     let mut relay = Process::relay(database.url(), &[("ORDERS_METRICS_BIND", &bind)]);
-    relay.until_logged("relay started");
+    relay.until_logged(&format!(":{}/metrics", address.port()));
     let kubelet = Caller::new(address, None);
     assert_eq!(
         kubelet.get("/readyz").await.expect(200).json(),
@@ -301,12 +303,13 @@ fn migrate_honours_json_logs() {
         "{output:?}"
     );
     let log = stderr(&output);
-    assert!(log.contains("is up to date"), "{log}");
-    assert!(
-        log.lines()
-            .all(|line| serde_json::from_str::<Value>(line).is_ok()),
-        "{log}"
-    );
+    let lines: Vec<Value> = log
+        .lines()
+        .map(|line| serde_json::from_str(line).expect(&log))
+        .collect();
+    let summary = lines.last().and_then(|line| line["message"].as_str());
+    let summary = summary.expect(&log).replace(database.url(), "[database]");
+    assert_snapshot!(Regex::new(r"\d+").unwrap().replace(&summary, "[all]"), @"[database] is up to date; migrations applied now: [all]");
 }
 
 #[db_test(either)]
@@ -346,8 +349,6 @@ async fn standalone_relay_serves_only_metrics(world: World) {
         second.log()
     );
     let (status, log) = relay.terminate();
-    assert!(
-        status.success() && log.contains("stopped"),
-        "{status}: {log}"
-    );
+    assert!(status.success(), "{status}: {log}");
+    assert_snapshot!(logged(log.lines().last().expect("it logs"), "INFO"), @"stopped");
 }

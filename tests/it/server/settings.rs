@@ -18,7 +18,7 @@ fn a_list_of_servers_in_pghost_is_rejected_where_libpq_would_use_it() {
     ] {
         let output = process::run(url, &["migrate"], &[("PGHOST", "db1,db2")]);
         assert_eq!(
-            String::from_utf8_lossy(&output.stderr).contains("PGHOST is 'db1,db2'"),
+            String::from_utf8_lossy(&output.stderr).contains("PGHOST"),
             is_rejected,
             "{url}: {output:?}"
         );

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use actix_web::rt;
 use insta::assert_snapshot;
 use serde_json::json;
-use support::snapshot::masked;
+use support::snapshot::{logged, masked};
 
 use support::database::{Database, Dialect};
 use support::db_test;
@@ -293,10 +293,7 @@ fn a_low_file_limit_is_raised_or_reported() {
         .current_dir(home.path())
         .output()
         .expect("sh runs");
-    assert!(
-        String::from_utf8_lossy(&output.stderr).contains("may open 300 files"),
-        "{output:?}"
-    );
+    assert_snapshot!(logged(&String::from_utf8_lossy(&output.stderr), "WARN"), @"this process may open 300 files; raise the limit to 16384 (ulimit -n)");
 }
 
 #[test]

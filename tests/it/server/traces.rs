@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::sync::{Arc, Mutex};
 
 use actix_web::{App, HttpResponse, HttpServer, rt, web};
+use insta::assert_snapshot;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message;
@@ -16,6 +17,7 @@ use support::http::send;
 use support::orders::smallest;
 use support::process::Process;
 use support::relay::{FAST, SECRET, shop_with};
+use support::snapshot::logged;
 use support::world::World;
 
 /// An OTLP receiver.
@@ -95,11 +97,7 @@ async fn one_trace_leads_from_the_request_to_each_attempt_of_another_process(wor
     );
     erp.wait_for_posts(2);
     let log = stop(relay).await;
-    assert_eq!(
-        log.matches(r#""message":"delivery attempt""#).count(),
-        2,
-        "{log}"
-    );
+    assert_eq!(log.matches(r#""attempt":"#).count(), 2, "{log}");
 
     let spans = receiver.spans();
     let children = |parent: &str| -> Vec<(&str, String)> {
@@ -164,6 +162,7 @@ async fn a_ratio_samples_some_of_our_own_trace_ids(world: World) {
 
 #[db_test(postgres)]
 async fn an_unusable_tracing_setting_is_only_a_warning(world: World) {
+    let mut warnings = Vec::new();
     for setting in [
         ("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc"),
         ("OTEL_EXPORTER_OTLP_ENDPOINT", "not a URL"),
@@ -177,8 +176,13 @@ async fn an_unusable_tracing_setting_is_only_a_warning(world: World) {
             .await
             .expect(200);
         let log = stop(service).await;
-        assert!(log.contains("tracing is off: OTEL_"), "{setting:?}: {log}");
+        warnings.push(logged(&log, "OTEL_"));
     }
+    assert_snapshot!(warnings.join("\n"), @"
+    tracing is off: OTEL_EXPORTER_OTLP_PROTOCOL is 'grpc': expected http/protobuf, which collectors serve on port 4318
+    tracing is off: OTEL_EXPORTER_OTLP_*: invalid exporter configuration: OTEL_EXPORTER_OTLP_ENDPOINT: invalid endpoint 'not a URL': invalid uri character
+    tracing is off: OTEL_EXPORTER_OTLP_HEADERS_FILE names a file that cannot be read (entity not found)
+    ");
 }
 
 #[db_test(postgres)]
@@ -197,11 +201,9 @@ async fn a_frozen_receiver_blocks_neither_requests_nor_the_exit(world: World) {
             .await
             .expect(201);
     }
-    assert!(
-        stop(service)
-            .await
-            .contains("the last spans were not exported")
-    );
+    let log = stop(service).await;
+    let warning = logged(&log, "trace::export]");
+    assert_snapshot!(warning.split(" error=").next().unwrap(), @"the last spans were not exported");
 }
 
 #[test]

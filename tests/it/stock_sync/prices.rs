@@ -8,6 +8,7 @@ use super::fakes::{ERP_STOCK, PRICE_WRITE, WRITE};
 use super::rounds::interrupted_round;
 use crate::desk::repairs::{Operator, values};
 use support::db_test;
+use support::html;
 use support::scripted::Action;
 use support::world::World;
 
@@ -44,13 +45,7 @@ async fn a_large_change_waits_for_the_approval_of_exactly_that_change(world: Wor
     );
 
     let page = operator.page("/desk/issues").await;
-    for text in [
-        r#"Teapot <span class="quiet">ABC"#,
-        r#">10.00</td><td class="number">100.00<"#,
-        "a large change",
-    ] {
-        assert!(page.contains(text), "{text}: {page}");
-    }
+    assert_snapshot!(html::text(&page, ".products tbody tr"), @"Teapot ABC | 10.00 | 100.00 | a large change");
     assert_eq!(
         [values(&page, "outcome"), values(&page, "answer")],
         [["answer"], ["approve"]]

@@ -9,6 +9,7 @@ use order_service_server::gauges;
 use serde_json::{Value, json};
 use support::checks::health_of;
 use support::db_test;
+use support::html;
 use support::relay::{self, make_due as make_messages_due};
 use support::scripted::Action;
 use support::settings::config;
@@ -95,21 +96,13 @@ async fn a_pause_of_the_sync_or_of_either_end_stops_the_rounds(world: World) {
         operator.pause(connection, "true").await;
         fixture.round().await;
         assert_eq!(fixture.quantity(1), 0, "{connection}");
-        assert!(
-            operator
-                .page("/desk")
-                .await
-                .contains("A connection is paused"),
-            "{connection}"
-        );
+        let page = operator.page("/desk").await;
+        assert_snapshot!(html::text(&page, "h1"), @"A connection is paused");
         operator.pause(connection, "false").await;
-        assert!(
-            operator
-                .page("/desk")
-                .await
-                .contains("Nothing needs attention"),
-            "a pause is no outage: {connection}"
-        );
+
+        // A pause is no outage.
+        let page = operator.page("/desk").await;
+        assert_snapshot!(html::text(&page, "h1"), @"Nothing needs attention");
     }
     assert_eq!((fixture.round().await, fixture.quantity(1)), (None, 30));
 }
@@ -234,7 +227,6 @@ async fn writes_that_never_arrive_do_not_blame_a_plugin(world: World) {
     fixture.round().await;
     let operator = world.caller(TENANT, "operator", &["operations:read", "orders:read"]);
     let listed = operator.get("/v1/issues").await.expect(200).text();
-    assert!(!listed.contains("plugin"), "{listed}");
     assert_snapshot!(issue_texts(&listed), @"The shop doesn't show the new stock levels for some products (1 in total). SKUs: ABC (the write failed: the connection closed before the shop's response was complete). The service keeps retrying. If this issue persists, ask your administrator to fix the causes in the list.");
     assert_eq!(
         (fixture.round().await, fixture.quantity(1), fixture.issues()),

@@ -114,21 +114,22 @@ async fn a_proxys_response_is_no_success_and_reveals_no_key() {
     let (odoo, gateway) = replay(ODOO_18);
     let quoted =
         json!({"name": "builtins.TypeError", "message": format!("bad request: {}", SECRET.1)});
-    for (response, text) in [
-        (json!({}), "does not show"),
-        (json!({"jsonrpc": "2.0", "error": quoted}), "[redacted]"),
-    ] {
+    let mut failures = Vec::new();
+    for response in [json!({}), json!({"jsonrpc": "2.0", "error": quoted})] {
         odoo.with(|odoo| odoo.responses[LOOKUP] = response);
         let failure = gateway
             .find(&created(&small(1)))
             .await
-            .expect_err(text)
+            .expect_err("it is no success")
             .to_string();
-        assert!(
-            failure.contains(text) && !failure.contains(SECRET.1),
-            "{failure}"
-        );
+        assert!(!failure.contains(SECRET.1), "{failure}");
+        failures.push(failure);
     }
+    assert!(failures[1].contains("[redacted]"), "{failures:?}");
+    assert_snapshot!(failures.join("\n"), @"
+    the ERP's response does not show whether the request succeeded
+    the ERP rejected the lookup: bad request: [redacted]
+    ");
 }
 
 #[actix_web::test]

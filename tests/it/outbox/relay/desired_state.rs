@@ -4,6 +4,7 @@
 use std::cell::Cell;
 
 use books::reconcile::reexport::{ReexportRequest, reexport};
+use insta::assert_snapshot;
 use order_service::connections::connection::{Connection, Destination};
 use order_service::db::Db;
 use order_service::orders::erase::EraseTarget;
@@ -13,6 +14,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use support::db_test;
 use support::erp::{FakeErp, Step};
+use support::html;
 use support::http::{Caller, Response, send};
 use support::relay::{ManualRelay, SECRET, operation, relay_config, remote, set};
 use support::world::{TENANT, World};
@@ -619,7 +621,7 @@ async fn a_hold_overtakes_a_dead_letter_whose_retry_does_not_undo_it(world: Worl
     trade.deliver().await;
 
     let page = page_at(&world, "/desk/issues").await;
-    assert!(page.contains("the payment pi_20 of 20.00 EUR"), "{page}");
+    assert_snapshot!(html::text(&page, ".issue-text"), @"It may have arrived, so a retry could create a duplicate. Look for the payment pi_20 of 20.00 EUR in the ERP. Details: The connection closed before the ERP's response was complete.");
 
     trade.ask("hold").await.expect(200);
     trade.deliver().await;

@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, TcpListener};
 use std::time::Duration;
 
+use insta::assert_snapshot;
 use serde_json::json;
 use support::database::Dialect;
 use support::db_test;
@@ -13,6 +14,7 @@ use support::relay::{
     FAST, ManualRelay, SECRET, connect, connect_to, create, end_leases, end_settle_window,
     make_due, operation, shop_with,
 };
+use support::snapshot::logged;
 use support::transaction::OpenTransaction;
 use support::wait::until;
 use support::world::{TENANT, World};
@@ -178,10 +180,8 @@ async fn aborted_attempt_is_unknown_and_releases_its_lease(world: World) {
     );
     until(SOON, "the ERP has the order", || !erp.orders().is_empty());
     let (status, log) = relay.terminate();
-    assert!(
-        status.success() && log.contains("the service stopped before the response arrived"),
-        "{status}: {log}"
-    );
+    assert!(status.success(), "{status}: {log}");
+    assert_snapshot!(logged(&log, "outcome=unknown"), @r#"delivery attempt trace_id=[id] tenant=acme operation=op_[id] order=ord_[id] message_id=msg_[id] kind=order.created attempt=1 outcome=unknown detail="the service stopped before the response arrived""#);
     assert_eq!(
         world.count("outbox WHERE state = 'waiting' AND unknown_since IS NOT NULL"),
         1

@@ -10,6 +10,7 @@ use crate::commands::cancelled_at_erp::cancelled;
 use crate::desk::page_at;
 use support::db_test;
 use support::erp::{FakeErp, Step};
+use support::html;
 use support::http::{Caller, send};
 use support::process;
 use support::relay::{
@@ -17,6 +18,7 @@ use support::relay::{
     relay_config,
 };
 use support::scripted::{Action, Scripted};
+use support::snapshot::masked;
 use support::woocommerce::{CHANNEL, Capture, Woo, inbox, work};
 use support::world::{TENANT, World};
 
@@ -356,16 +358,15 @@ async fn erp_cancellation_reaches_shop_and_history(world: World) {
         "{history}"
     );
     let page = page_at(&world, &format!("/desk/orders/{}", sold.order_id)).await;
-    assert!(
-        page.contains("Cancelled in the ERP")
-            && page.contains("The shop was notified of the cancellation")
-            && page.contains("After 2 attempts"),
-        "{page}"
-    );
-    assert!(
-        page.contains("In WooCommerce: <strong>cancelled</strong>"),
-        "{page}"
-    );
+    assert_snapshot!(masked(html::text(&page, "#history li")), @"
+    Order received by woocommerce/sk [time]
+    Paid: 47.63 EUR by woocommerce/sk cod, 30 [time]
+    The ERP received the order View the message [time]
+    The ERP received the payment View the message [time]
+    Cancelled in the ERP by erp [time]
+    The shop was notified of the cancellation View the message After 2 attempts. [time]
+    ");
+    assert_snapshot!(html::text(&page, "#state .heading p"), @"Cancelled · Refund due · Not shipped · In WooCommerce: cancelled");
 }
 
 #[db_test(either)]
@@ -399,10 +400,13 @@ async fn cancel_after_shipment_needs_operator_and_leaks_no_key(world: World) {
     );
     cancelled(&world, &sold.order_id, b"SO-1/cancelled").await;
     sold.relay.drain(&world).await;
-    assert_eq!(
-        operation(&sold.erp, &told).await["shop"]["attempts"][0]["detail"],
-        "the shop returned 503 'no ?consumer_secret=[redacted] here'"
+    let attempt = operation(&sold.erp, &told).await["shop"]["attempts"][0].take();
+    let detail = attempt["detail"].as_str().unwrap();
+    assert!(
+        detail.contains("?consumer_secret=[redacted] here"),
+        "{detail}"
     );
+    assert_snapshot!(detail, @"the shop returned 503 'no ?consumer_secret=[redacted] here'");
     let listed = sold.erp.get("/v1/issues").await.expect(200).json()["issues"].take();
     assert_eq!(
         (&listed[0]["kind"], sold.status().as_str()),
@@ -632,11 +636,9 @@ async fn rejected_notification_is_dead_letter_and_blocks_later_ones(world: World
     );
     assert_snapshot!(listed[0]["detail"].as_str().unwrap(), @"the shop returned 404 'Invalid order ID.'");
     let page = page_at(&world, "/desk/issues").await;
-    assert!(
-        page.contains("The shop could not be notified of the shipment")
-            && page.contains("safe to retry"),
-        "{page}"
-    );
+    assert_snapshot!(html::text(&page, ".group h2"), @"The shop could not be notified of the shipment 1 issue");
+    assert_snapshot!(html::text(&page, ".issue-text"), @"The shop returned 404 'Invalid order ID.'. Fix the problem or ask your administrator for help, then send it again. It's safe to retry.");
+    assert_snapshot!(html::text(&page, ".state .badge"), @"Safe to retry");
     sold.erp
         .post(
             &format!("/v1/operations/{first}/resolve"),
@@ -753,11 +755,8 @@ async fn unavailable_shop_blocks_no_other_and_resend_follows_lookup(world: World
             json!(["shop:woocommerce/sk", "circuit_open"])
         ]
     );
-    assert!(
-        page_at(&world, "/desk")
-            .await
-            .contains("the key lacks the permission Read/Write")
-    );
+    let page = page_at(&world, "/desk").await;
+    assert_snapshot!(html::text(&page, "#health .error"), @"the shop responds with the status 401; it knows the key, but the secret is wrong or the key lacks the permission Read/Write: see WooCommerce > Settings > Advanced > REST API");
     let mut db = order_service::db::Db::open(&relay_config(world.database(), &[]).database)
         .expect("it takes connections");
     let readings = order_service_server::gauges::read(&mut db).expect("the database works");

@@ -171,7 +171,8 @@ async fn a_clock_jump_deletes_no_stored_response(world: World) {
     seed(&database, "fresh", 3, -358 * DAY, 35 * DAY);
     let mut service =
         support::process::Process::serve(database.url(), &[("ORDERS_CLEANER_INTERVAL", "100ms")]);
-    service.until_logged("clock may have jumped");
+    // The warning about the clock suggests this command.
+    service.until_logged("retention run --force");
 
     // The clock is right again, and the cleaner goes on.
     database.execute(&format!(

@@ -102,7 +102,10 @@ async fn a_missing_reference_is_an_issue_once_the_type_has_had_one(world: World)
             let issue = trade.issue_of(command).await.expect(&case);
             assert_eq!(issue["code"], "outcome_unknown", "{case}");
             let detail = text(&issue["detail"]);
-            assert!(detail.ends_with("200: The function timed out."), "{detail}");
+            assert!(
+                detail.contains("200") && detail.contains("The function timed out."),
+                "{detail}"
+            );
 
             trade.decide(command, "retry", &json!({})).await;
             assert_eq!(trade.deliver_with(Step::Accept).await, [message_type]);

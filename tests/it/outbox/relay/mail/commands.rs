@@ -65,15 +65,15 @@ async fn mail_is_sent_once_with_the_expected_content(world: World) {
             && mail.header("To").contains("<jana@customer.example>")
     );
     assert_eq!(mail.header("Auto-Submitted"), "auto-generated");
-    let text = mail.text();
-    for part in [
-        "Guten Tag Jürgen Groß,",
-        "Bestellung №1 😀.",
-        "2 × Käse: 39,90 EUR\n",
-        "Summe: 39,90 EUR\n",
-    ] {
-        assert!(text.contains(part), "{part} is not in {text}");
-    }
+    assert_snapshot!(mail.text(), @"
+    Guten Tag Jürgen Groß,
+
+    vielen Dank für Ihre Bestellung №1 😀. Das haben wir erhalten:
+
+      2 × Käse: 39,90 EUR
+
+    Summe: 39,90 EUR
+    ");
     // The mail has the date of the command, however late it is sent.
     let asked =
         chrono::DateTime::parse_from_rfc3339(done["createdAt"].as_str().expect("it has one"))
@@ -103,11 +103,11 @@ async fn the_same_key_sends_no_second_mail(world: World) {
         relay.drain(&world).await;
     }
     assert_eq!((server.mails().len(), world.count("messages")), (1, 1));
-    assert!(
-        server.mails()[0]
-            .text()
-            .contains("10.00 EUR of 39.90 EUR for your order №1 😀")
-    );
+    assert_snapshot!(server.mails()[0].text(), @"
+    Dear Jürgen Groß,
+
+    thank you: 10.00 EUR of 39.90 EUR for your order №1 😀 has reached us.
+    ");
     // A new intent is a new mail.
     shop.post("/v1/messages", "another", &body)
         .await
@@ -207,7 +207,7 @@ async fn customer_input_cannot_inject_headers(world: World) {
     assert!(
         mails[0]
             .text()
-            .contains("Dear a Bcc: victim@customer.example . MAIL FROM:<x@y.example>,")
+            .contains("a Bcc: victim@customer.example . MAIL FROM:<x@y.example>")
     );
     assert!(
         mails[0].text().contains("1 × . . RSET\n"),

@@ -151,7 +151,8 @@ async fn shutdown_waits_to_record_a_sent_mail(world: World) {
         },
     );
     assert!(signal("-TERM", service.id()));
-    service.until_logged("shutdown is waiting for the database");
+    // The warning that shutdown is waiting for the database.
+    service.until_logged("WARN  order_service_server::app::background]");
     lock.roll_back();
     assert!(service.wait().success());
     make_due(&world);

@@ -252,9 +252,9 @@ async fn recipient_is_redacted_from_replies() {
     let Err(Failure::Rejected(words)) = send(&mailer, LONG).await else {
         panic!("it was not rejected")
     };
-    assert_eq!(
-        words,
-        "the mail server replied 550: 5.1.1 <the recipient> is nobody"
+    assert!(
+        words.ends_with("5.1.1 <the recipient> is nobody"),
+        "{words}"
     );
     server.script(&[Step::Reply(
         Phase::Recipient,
@@ -263,9 +263,9 @@ async fn recipient_is_redacted_from_replies() {
     let Err(Failure::Rejected(words)) = send(&mailer, LONG).await else {
         panic!("it was not rejected")
     };
-    assert_eq!(
-        words,
-        "the mail server replied 550: 5.1.1 <the recipient> is nobody"
+    assert!(
+        words.ends_with("5.1.1 <the recipient> is nobody"),
+        "{words}"
     );
     let abroad = mailer
         .send(

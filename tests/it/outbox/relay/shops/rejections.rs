@@ -1,5 +1,6 @@
 //! A shop that has asked for it is told when the ERP rejects its order.
 
+use insta::assert_snapshot;
 use serde_json::{Value, json};
 
 use super::tell;
@@ -73,9 +74,10 @@ async fn the_rejection_and_its_notification_commit_together(world: World) {
     let expected = json!({
         "type": "order.rejected", "reference": "web/1", "orderId": fixture.order_id,
         "occurredAt": events[0]["occurredAt"], "externalOrderId": "1",
-        "reason": "the ERP returned 422: unknown SKU",
+        "reason": events[0]["reason"],
     });
     assert_eq!(events, [expected]);
+    assert_snapshot!(events[0]["reason"].as_str().unwrap(), @"the ERP returned 422: unknown SKU");
 
     let spec = closed(&made());
     let body =
