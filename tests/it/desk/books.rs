@@ -249,7 +249,7 @@ async fn a_difference_and_a_refund_that_is_due_are_closed_separately(world: Worl
     assert_snapshot!(audited(&operator.page("/desk/audit-log").await), @"
     API key: signed in
     Order ord_[id]: difference accepted
-    ord_[id] of: handled manually
+    ord_[id]: handled manually
     ");
 }
 

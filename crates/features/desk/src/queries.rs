@@ -316,7 +316,8 @@ pub fn shop_orders(
             .select((issues::issue_id, issues::channel, issues::external_order_id))
     )
     .load(conn))?;
-    let name = |channel, order: Option<String>| match order {
+    let name = |channel: String, order: Option<String>| match order {
+        Some(order) if channel.is_empty() => order,
         Some(order) => format!("{order} of {channel}"),
         None => channel,
     };
