@@ -62,7 +62,7 @@ pub(super) fn difference(sale: &Sale, order: &TestOrder) -> Option<String> {
         return Some("The order is cancelled, but the sales order isn't.".to_owned());
     }
     if !desired.cancelled && sale.is_cancelled() {
-        return Some("The sale is cancelled, but the order is not.".to_owned());
+        return Some("The sales order is cancelled, but the order isn't.".to_owned());
     }
     if desired.cancelled {
         return in_money(sale, order);

@@ -71,7 +71,7 @@ pub struct Rule {
 pub static RULES: &[Rule] = &[
     Rule {
         id: CONTROL,
-        title: "Each new order becomes a sale",
+        title: "Each new order becomes a sales order",
         step: Step::Receive,
         section: "docs/guides/webhooks.md#step-1-receive-orders",
         test: |session| Box::pin(new_order(session)),
@@ -106,49 +106,49 @@ pub static RULES: &[Rule] = &[
     },
     Rule {
         id: "lookup",
-        title: "A lookup finds a sale only if it exists, and may not be cached",
+        title: "A lookup finds only an existing sales order and isn't cacheable",
         step: Step::Receive,
         section: "docs/reference/webhooks.md#unknown-outcomes",
         test: |session| Box::pin(lookup(session)),
     },
     Rule {
         id: "missing-sale",
-        title: "A missing sale has the code sale_not_found",
+        title: "A missing sales order has the code sale_not_found",
         step: Step::Report,
         section: "docs/guides/webhooks.md#step-3-report-the-sale",
         test: |session| Box::pin(missing_sale(session)),
     },
     Rule {
         id: REPORT,
-        title: "The report of a new sale is valid, and agrees with its order and its number",
+        title: "A new sales order's report is valid and matches the order and its number",
         step: Step::Report,
         section: "docs/guides/webhooks.md#step-3-report-the-sale",
         test: |session| Box::pin(report(session)),
     },
     Rule {
         id: "repeated-order",
-        title: "A repeated order is one sale, also under new ids",
+        title: "A repeated order creates one sales order, even with new IDs",
         step: Step::Receive,
         section: "docs/reference/webhooks.md#receiver-rules",
         test: |session| Box::pin(repeated_order(session)),
     },
     Rule {
         id: "concurrent-orders",
-        title: "Copies of an order that arrive at once are one sale",
+        title: "Concurrent copies of an order create one sales order",
         step: Step::Receive,
         section: "docs/reference/webhooks.md#receiver-rules",
         test: |session| Box::pin(concurrent_orders(session)),
     },
     Rule {
         id: "repeated-payment",
-        title: "Each payment is booked once, also under new ids",
+        title: "Each payment is booked once, even with new IDs",
         step: Step::Receive,
         section: "docs/guides/webhooks.md#step-1-receive-orders",
         test: |session| Box::pin(repeated_payment(session)),
     },
     Rule {
         id: "concurrent-payments",
-        title: "Copies of a payment that arrive at once are booked once",
+        title: "Concurrent copies of a payment are booked once",
         step: Step::Receive,
         section: "docs/reference/webhooks.md#receiver-rules",
         test: |session| Box::pin(concurrent_payments(session)),
@@ -162,7 +162,7 @@ pub static RULES: &[Rule] = &[
     },
     Rule {
         id: "repeated-refund",
-        title: "A refund is booked once, and its piece does not ship",
+        title: "A refund is booked once, and the refunded unit doesn't ship",
         step: Step::Receive,
         section: "docs/reference/webhooks.md#refundcreated",
         test: |session| Box::pin(repeated_refund(session)),
@@ -176,7 +176,7 @@ pub static RULES: &[Rule] = &[
     },
     Rule {
         id: "cancellation",
-        title: "A cancellation cancels the sale, and can be repeated",
+        title: "A cancellation cancels the sales order and can be repeated",
         step: Step::Receive,
         section: "docs/reference/webhooks.md#ordercancelled",
         test: |session| Box::pin(cancellation(session)),
@@ -204,7 +204,7 @@ pub static RULES: &[Rule] = &[
     },
     Rule {
         id: "amendment",
-        title: "An amendment changes the sale, and can be repeated",
+        title: "An amendment changes the sales order and can be repeated",
         step: Step::Follow,
         section: "docs/guides/webhooks.md#step-2-follow-changes",
         test: |session| Box::pin(amendment(session)),
@@ -232,7 +232,7 @@ pub static RULES: &[Rule] = &[
     },
     Rule {
         id: "reopening",
-        title: "A reopened order is an active sale again",
+        title: "A reopened order has an active sales order again",
         step: Step::Follow,
         section: "docs/reference/webhooks.md#orderreopened",
         test: |session| Box::pin(reopening(session)),
@@ -340,14 +340,14 @@ async fn lookup(session: &mut Session) -> RuleResult {
     let before = session.look_up("before the order", &order, Signing::Right);
     let before = before.await?;
     if before.status != 404 || before.is_html() {
-        return failed("The lookup of an unknown order must get a 404 that is no HTML page.");
+        return failed("A lookup of an unknown order must return a 404 that isn't an HTML page.");
     }
 
     session.deliver("the order", &order.export()?).await?;
     let after = session.look_up("after the order", &order, Signing::Right);
     let after = after.await?;
     if after.status != 200 || after.is_html() {
-        return failed("The lookup of a sale must get a 200 that is no HTML page.");
+        return failed("A lookup of an existing order must return a 200 that isn't an HTML page.");
     }
 
     for response in [before, after] {
@@ -371,7 +371,7 @@ async fn missing_sale(session: &mut Session) -> RuleResult {
     let response = response.await?;
     if response.status != 404 || !says_sale_not_found(&response) {
         return failed(format!(
-            r#"Only a 404 with {{"code": "{SALE_NOT_FOUND}"}} tells the service that a sale is missing."#
+            r#"Only a 404 with {{"code": "{SALE_NOT_FOUND}"}} tells the service that a sales order is missing."#
         ));
     }
 
@@ -456,7 +456,7 @@ async fn repeated_refund(session: &mut Session) -> RuleResult {
     let (mut order, _) = paid_order(session).await?;
 
     let refund = order.refund()?;
-    deliver_repeatedly(session, "a refund of one piece", &mut order, &refund).await?;
+    deliver_repeatedly(session, "a refund of one unit", &mut order, &refund).await?;
     session.verify(&order, Section::Money).await?;
     session.verify(&order, Section::Goods).await
 }
@@ -534,7 +534,7 @@ async fn amendment(session: &mut Session) -> RuleResult {
     require_type(session, MessageType::OrderAmended)?;
     let (mut order, _) = exported_order(session).await?;
 
-    deliver_twice(session, "one piece less", &order.amend()?).await?;
+    deliver_twice(session, "one unit less", &order.amend()?).await?;
     session.verify(&order, Section::Goods).await
 }
 
@@ -585,7 +585,7 @@ async fn withdrawn_refund(session: &mut Session) -> RuleResult {
     require_type(session, MessageType::RefundWithdrawn)?;
     let (mut order, _) = paid_order(session).await?;
     let refund = order.refund()?;
-    session.deliver("a refund of one piece", &refund).await?;
+    session.deliver("a refund of one unit", &refund).await?;
     session.verify(&order, Section::Money).await?;
 
     deliver_twice(session, "its withdrawal", &order.withdraw_refund()?).await?;
@@ -615,7 +615,7 @@ async fn late_copy(session: &mut Session) -> RuleResult {
     let (mut order, export) = exported_order(session).await?;
 
     if session.options().accepts(MessageType::OrderAmended) {
-        session.deliver("one piece less", &order.amend()?).await?;
+        session.deliver("one unit less", &order.amend()?).await?;
         session.deliver(LATE, &order.late_copy(&export)).await?;
         session.verify(&order, Section::Goods).await?;
     }

@@ -399,7 +399,7 @@ impl Session {
             && let Some(other) = numbers.find(|number| *number != first)
         {
             return failed(format!(
-                "One order has become two sales: {first} and {other}."
+                "One order has become two sales orders: {first} and {other}."
             ));
         }
 

@@ -21,7 +21,7 @@ impl StaffTask {
     #[must_use]
     pub fn request(self, reference: &str) -> String {
         match self {
-            StaffTask::Ship => format!("Ship at least one piece of {reference} in the ERP."),
+            StaffTask::Ship => format!("Ship at least one unit of {reference} in the ERP."),
             StaffTask::Invoice => {
                 format!("Invoice all of {reference} in the ERP, after shipping it if you must.")
             }

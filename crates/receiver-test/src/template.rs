@@ -75,7 +75,7 @@ impl OrderTemplate {
         let piece = line.and_then(|line| Piece::of(&order, line));
         let (Some(line_id), Some(piece)) = (line_id, piece) else {
             return Err(
-                "The test refunds one piece of the first product line. That line needs a `lineId`, \
+                "The test refunds one unit of the first product line. That line needs a `lineId`, \
                  a `qty` of 2 or more, a `total` above 0, and the `amount` of each tax."
                     .to_owned(),
             );
@@ -241,9 +241,9 @@ mod tests {
         assert_snapshot!(errors.join("\n"), @"
         /currency: This must be the ISO 4217 code of a payment currency, such as EUR.
         The test pays the order, so it needs `totals.gross` above 0.
-        The test refunds one piece of the first product line. That line needs a `lineId`, a `qty` of 2 or more, a `total` above 0, and the `amount` of each tax.
-        The test refunds one piece of the first product line. That line needs a `lineId`, a `qty` of 2 or more, a `total` above 0, and the `amount` of each tax.
-        The test refunds one piece of the first product line. That line needs a `lineId`, a `qty` of 2 or more, a `total` above 0, and the `amount` of each tax.
+        The test refunds one unit of the first product line. That line needs a `lineId`, a `qty` of 2 or more, a `total` above 0, and the `amount` of each tax.
+        The test refunds one unit of the first product line. That line needs a `lineId`, a `qty` of 2 or more, a `total` above 0, and the `amount` of each tax.
+        The test refunds one unit of the first product line. That line needs a `lineId`, a `qty` of 2 or more, a `total` above 0, and the `amount` of each tax.
         ");
     }
 }

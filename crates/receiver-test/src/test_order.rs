@@ -332,7 +332,7 @@ impl TestOrder {
 
     fn only_refund(&self) -> RefundEntry {
         let refund = self.ledger.refunds().first();
-        refund.expect("the rule has refunded a piece").clone()
+        refund.expect("the rule has refunded a unit").clone()
     }
 
     fn announce(&mut self, notice: Notice<'_>) -> Outgoing {

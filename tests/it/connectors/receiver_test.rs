@@ -161,11 +161,11 @@ async fn each_rule_fails_a_receiver_that_breaks_it() {
     old-signature => The order returned 200 instead of 401.
     two-signatures => The step 'the right signature last' has failed: the ERP returned 401: The signature is wrong or too old.; check that both sides have the same secret and that their clocks agree, since the signature covers a timestamp
     unknown-fields => The step 'an order with new fields' has failed: the ERP returned 400: Unknown field.
-    lookup => The lookup of a sale must get a 200 that is no HTML page.
-    missing-sale => Only a 404 with {"code": "sale_not_found"} tells the service that a sale is missing.
+    lookup => A lookup of an existing order must return a 200 that isn't an HTML page.
+    missing-sale => Only a 404 with {"code": "sale_not_found"} tells the service that a sales order is missing.
     report => The report is invalid. /sale/complete: Unknown field. Expected one of: status, finished, held, lines, shipments, documents, toInvoice, payments, refunds, reversals.
-    repeated-order => One order has become two sales: SO-5 and SO-6.
-    concurrent-orders => One order has become two sales: [varies] and [varies].
+    repeated-order => One order has become two sales orders: SO-5 and SO-6.
+    concurrent-orders => One order has become two sales orders: [varies] and [varies].
     repeated-payment => Net paid is 25.65, but `payments` less `refunds` and `reversals` come to 76.95.
     concurrent-payments => Net paid is 25.65, but `payments` less `refunds` and `reversals` come to [varies]
     hold-until-paid => The goods may not ship, but `held` is false.
@@ -179,12 +179,12 @@ async fn each_rule_fails_a_receiver_that_breaks_it() {
     removed-line => A line was removed from the order, but its `open` is still 1.
     changed-sku => The amendment has replaced the product 'MUG', but its line still has that `sku`.
     hold => The goods may ship, but `held` is true.
-    reopening => The sale is cancelled, but the order is not.
+    reopening => The sales order is cancelled, but the order isn't.
     withdrawn-refund => Net paid is 51.3, but `payments` less `refunds` and `reversals` come to 39.4.
     reversed-payment => Net paid is 39.4, but `payments` less `refunds` and `reversals` come to 15.6.
     late-copy => The line '1' is to ship 2 in total, but its `shipped` and `open` come to 3.
     other-number => The order was accepted as SO-5, but the report is about erp-test/[run]-5.
-    cancels-and-declines => The sale is cancelled, but the order is not.
+    cancels-and-declines => The sales order is cancelled, but the order isn't.
     ships-the-rest => The goods may not ship, but `held` is false.
     ascii-only => The step 'a new order' has failed: the ERP returned 401: The signature is wrong or too old.; check that both sides have the same secret and that their clocks agree, since the signature covers a timestamp
     unescaped-sql => The step 'a new order' has failed: the connection closed before the ERP's response was complete
@@ -326,24 +326,24 @@ fn the_command_passes_the_sample_with_an_integrators_own_order() {
     assert_snapshot!(erp_test(&database, &options, 0), @"
     This test creates about 40 orders in the ERP at http://127.0.0.1:[port], with payments and refunds, and doesn't remove them. Their references begin with 'erp-test/'.
 
-    passed      new-order            Each new order becomes a sale
+    passed      new-order            Each new order becomes a sales order
     passed      wrong-signature      A wrong signature gets 401
     passed      old-signature        A signature that is ten minutes old gets 401
     passed      two-signatures       One right signature of two is enough
     passed      unknown-fields       A field of a later version is ignored
-    passed      lookup               A lookup finds a sale only if it exists, and may not be cached
-    passed      missing-sale         A missing sale has the code sale_not_found
-    passed      report               The report of a new sale is valid, and agrees with its order and its number
-    passed      repeated-order       A repeated order is one sale, also under new ids
-    passed      concurrent-orders    Copies of an order that arrive at once are one sale
-    passed      repeated-payment     Each payment is booked once, also under new ids
-    passed      concurrent-payments  Copies of a payment that arrive at once are booked once
+    passed      lookup               A lookup finds only an existing sales order and isn't cacheable
+    passed      missing-sale         A missing sales order has the code sale_not_found
+    passed      report               A new sales order's report is valid and matches the order and its number
+    passed      repeated-order       A repeated order creates one sales order, even with new IDs
+    passed      concurrent-orders    Concurrent copies of an order create one sales order
+    passed      repeated-payment     Each payment is booked once, even with new IDs
+    passed      concurrent-payments  Concurrent copies of a payment are booked once
     passed      hold-until-paid      An order that waits for its payment is held until then
-    passed      repeated-refund      A refund is booked once, and its piece does not ship
+    passed      repeated-refund      A refund is booked once, and the refunded unit doesn't ship
     passed      unpaid-refund        A refund books only the money that has gone back
-    passed      cancellation         A cancellation cancels the sale, and can be repeated
+    passed      cancellation         A cancellation cancels the sales order and can be repeated
 
-    Ship at least one piece of erp-test/[run]-22 in the ERP. Then press Enter, or type 'skip'.
+    Ship at least one unit of erp-test/[run]-22 in the ERP. Then press Enter, or type 'skip'.
     not tested  late-cancellation    A cancellation is declined once goods have left
                 Your staff have skipped their task.
     passed      nothing-to-cancel    The cancellation of an unknown order is accepted
@@ -351,11 +351,11 @@ fn the_command_passes_the_sample_with_an_integrators_own_order() {
     Invoice all of erp-test/[run]-24 in the ERP, after shipping it if you must. Then press Enter, or type 'skip'.
     not tested  tax                  An invoice has the order's tax
                 Your staff have skipped their task.
-    passed      amendment            An amendment changes the sale, and can be repeated
+    passed      amendment            An amendment changes the sales order and can be repeated
     passed      removed-line         A line that an amendment removes does not ship
     passed      changed-sku          An amendment changes the product of a line
     passed      hold                 A hold stops the goods, and its release lets them go
-    passed      reopening            A reopened order is an active sale again
+    passed      reopening            A reopened order has an active sales order again
     passed      withdrawn-refund     A withdrawn refund is undone, and stays undone
     passed      reversed-payment     A chargeback is booked once, and stops the goods
     passed      late-copy            A late copy of an older message changes nothing
@@ -392,13 +392,13 @@ fn the_command_passes_the_sample_with_an_integrators_own_order() {
     assert_snapshot!(without_bodies.join("\n"), @"
     This test creates about 40 orders in the ERP at http://127.0.0.1:[port], with payments and refunds, and doesn't remove them. Their references begin with 'erp-test/'.
 
-    passed      new-order            Each new order becomes a sale
-    FAILED      report               The report of a new sale is valid, and agrees with its order and its number
+    passed      new-order            Each new order becomes a sales order
+    FAILED      report               A new sales order's report is valid and matches the order and its number
                 The response to the lookup has no `sale`.
                 Guide: docs/guides/webhooks.md#step-3-report-the-sale
                 > POST /orders (the order)
                 > GET /orders/erp-test%2F[run]-5 (the report)
-    not tested  cancellation         A cancellation cancels the sale, and can be repeated
+    not tested  cancellation         A cancellation cancels the sales order and can be repeated
                 The receiver has accepted the messages, but their effect is unknown: the rule 'report' has failed.
 
     INCOMPLETE  Step 1: Receive orders   1 passed, 0 failed, 16 not tested
