@@ -4,8 +4,12 @@
 //! the shipping of a book, and Odoo books that on "8400 Revenue 19 % VAT", because the product
 //! SHIPPING has 19 % by default. Such revenue is *misplaced*. An account belongs to the rates of its
 //! default taxes, so a chart whose accounts have none misplaces nothing.
+//!
+//! Cyprus charges 19 % too, but 8400 is only for German VAT. A [foreign
+//! tax](fiscal_position::is_foreign) therefore fits only an account that has this very tax among
+//! its default taxes, or that has none.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use connector::Failure;
 use connector::erp::value::{self, records};
@@ -14,8 +18,9 @@ use model::json::Json;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 
+use crate::master_data::fiscal_position;
 use crate::options::Options;
-use crate::record::{PRODUCT, figure, id_list, linked_id};
+use crate::record::{PRODUCT, figure, id_list, ids, linked_id};
 use crate::session::Session;
 
 mod remedy;
@@ -48,6 +53,8 @@ pub(crate) struct Account {
     pub(crate) name: String,
     /// The rates to which the chart ties the account. Empty if it is for any rate.
     pub(crate) rates: Vec<Decimal>,
+    /// The ids of the default taxes that have those rates.
+    pub(crate) taxes: Vec<i64>,
 }
 
 impl Revenue {
@@ -69,12 +76,6 @@ impl Revenue {
         let mut rates = self.rates.clone()?;
         rates.retain(|rate| !rate.is_zero());
         Some(rates)
-    }
-
-    /// The rate that is misplaced on the row's account, if there is one.
-    pub(crate) fn misplaced_rate(&self, options: &Options) -> Option<Decimal> {
-        let account = self.account.as_ref()?;
-        account.misplaced_rate(self.rates.as_ref()?, options)
     }
 }
 
@@ -117,12 +118,39 @@ impl Account {
             id: value::id(record, &["id"])?,
             name: shortened(record.text("display_name").unwrap_or_default()),
             rates: rates_of(&sales_taxes).unwrap_or_default(),
+            taxes: ids(&sales_taxes),
         })
+    }
+
+    /// The rate that is misplaced on the account, of revenue with these rates and taxes. Odoo is
+    /// asked only about a tax that has the account's rate without being one of its default taxes.
+    pub(crate) async fn misplaced_rate(
+        &self,
+        session: &Session<'_>,
+        rates: &[Decimal],
+        taxes: &BTreeSet<i64>,
+    ) -> Result<Option<Decimal>, Failure> {
+        let options = session.options;
+        if let Some(rate) = self.other_rate(rates, options) {
+            return Ok(Some(rate));
+        }
+
+        if self.rates.is_empty() || self.taxes.iter().any(|id| taxes.contains(id)) {
+            return Ok(None);
+        }
+
+        // Tax-free sales to several countries share an account, whichever tax of 0 % they have.
+        let mut rates = rates.iter().copied();
+        let rate = rates.find(|rate| !rate.is_zero() && !options.accepts_any_account_for(*rate));
+        if rate.is_some() && fiscal_position::is_foreign(session, taxes).await? {
+            return Ok(rate);
+        }
+        Ok(None)
     }
 
     /// The first of these rates to which the account does not belong, unless an operator has
     /// accepted that.
-    pub(crate) fn misplaced_rate(&self, rates: &[Decimal], options: &Options) -> Option<Decimal> {
+    pub(crate) fn other_rate(&self, rates: &[Decimal], options: &Options) -> Option<Decimal> {
         if self.rates.is_empty() {
             return None;
         }
@@ -198,11 +226,19 @@ impl<'a> Chart<'a> {
         &self.tied
     }
 
-    /// The account with this id, if revenue at these rates is misplaced on it.
-    pub(crate) fn misplacing(&self, account_id: i64, rates: &[Decimal]) -> Option<&Account> {
-        let account = self.tied.iter().find(|account| account.id == account_id)?;
-        account.misplaced_rate(rates, self.session.options)?;
-        Some(account)
+    /// The account with this id, if revenue with these rates and taxes is misplaced on it.
+    pub(crate) async fn misplacing(
+        &self,
+        account_id: i64,
+        rates: &[Decimal],
+        taxes: &BTreeSet<i64>,
+    ) -> Result<Option<&Account>, Failure> {
+        let Some(account) = self.tied.iter().find(|account| account.id == account_id) else {
+            return Ok(None);
+        };
+
+        let rate = account.misplaced_rate(self.session, rates, taxes).await?;
+        Ok(rate.map(|_| account))
     }
 
     /// The product with this code, if Odoo has exactly one.

@@ -1,6 +1,7 @@
 //! The set-up and the orders of `docs/guides/woocommerce-to-odoo.md`: two rates and two countries,
 //! without any `--tax`. The shop then sells to a third country, for which nothing is prepared.
 
+use insta::assert_snapshot;
 use serde_json::{Value, json};
 
 use super::{TAX_7, TAX_19};
@@ -196,4 +197,54 @@ async fn the_tutorial_posts_two_rates_in_two_countries_and_a_third_needs_one_ste
     shop.expect_paid_invoice("34.00 3.92", &["8320 21.0% NL VAT", "8320 9.0% NL VAT"]);
     shop.sell_to("DE", &[(GERMAN_MUG, 3)]).await;
     shop.expect_paid_invoice("36.00 5.75", &["8400 19%"]);
+}
+
+#[db_test(postgres)]
+async fn a_foreign_tax_with_the_domestic_rate_waits_for_its_account_mapping(world: World) {
+    let mut shop = Shop::in_germany(&world);
+    shop.prepare_odoo();
+    let invoicing = ["--invoice", "shipped", "--pay-out-refunds"];
+
+    // The check warns of a tax that an option names, unless its rate is accepted.
+    let odoo = &shop.tenant.odoo;
+    let cypriot_tax = odoo.id("account_tax WHERE name ->> 'en_US' LIKE '19.0% CY%'");
+    let for_cyprus = format!("--tax=CY:19={cypriot_tax}");
+    let printed = shop.connect(&[&for_cyprus, "--shipping-sku", "7=SHIPPING-7"]);
+    let warnings: Vec<&str> = printed
+        .lines()
+        .filter(|line| line.contains("OSS B2C Cyprus"))
+        .collect();
+    assert_snapshot!(warnings.join("\n"), @"warning: revenue at 19 % would be booked to the account for a different rate: DISCOUNT on 'Revenue, 19 % VAT', SHIPPING on 'Revenue, 19 % VAT'; open the fiscal position 'OSS B2C Cyprus', and under Account Mapping replace each revenue account of your products with one that fits all sales of that position");
+    shop.connect_as_in_tutorial(&[&for_cyprus, "--accept-revenue-account", "19"]);
+
+    // Cyprus charges 19 %, like Germany. The untaxed row is the free shipping.
+    shop.connect_as_in_tutorial(&invoicing);
+    shop.sell_to("CY", &[(GERMAN_MUG, 3)]).await;
+    shop.expect_books(
+        "36.00 draft 8400/19.0% CY VAT+8400/untaxed | 36.00",
+        &["setting_missing"],
+    );
+    let issues = shop.listed_issues().await;
+    assert_snapshot!(issues[0]["detail"].as_str().expect("it is text"), @"Invoices aren't being posted, because revenue from 'MUG-01' at 19 % would be booked to 'Revenue, 19 % VAT', which belongs to another rate. Ask your administrator to change the setting described in the details. The service then posts the drafts automatically. In the ERP, open the fiscal position 'OSS B2C Cyprus', and under Account Mapping replace each revenue account of your products with one that fits all sales of that position. Then choose Check again.");
+
+    shop.map_revenue_accounts("OSS B2C Cyprus");
+    shop.resolve(&json!({"outcome": "again"})).await;
+    shop.expect_paid_invoice("36.00 5.75", &["8320 19.0% CY VAT"]);
+
+    shop.refund("12.00", &[(GERMAN_MUG, 1)]).await;
+    let odoo = &shop.tenant.odoo;
+    let credit_note = odoo.id("account_move WHERE move_type = 'out_refund' AND state = 'posted'");
+    assert_eq!(revenue_of_goods(odoo, credit_note), ["8320 19.0% CY VAT"]);
+
+    // A copy of the German tax isn't a default tax of 8400 either, but it's domestic wherever the
+    // goods go.
+    let copy = json!({"ids": [odoo.installed(TAX_19)], "default": {"name": "Twin"}});
+    odoo.staff("account.tax/copy", &copy);
+    let twin = odoo.id("account_tax WHERE name ->> 'en_US' = 'Twin'");
+    let twin = format!("--tax=19={twin}");
+    shop.connect_as_in_tutorial(&[&twin, "--invoice", "shipped"]);
+    for country in ["DE", "FR"] {
+        shop.sell_to(country, &[(GERMAN_MUG, 3)]).await;
+        shop.expect_paid_invoice("36.00 5.75", &["8400 Twin"]);
+    }
 }

@@ -318,7 +318,7 @@ fn document_row(id: i64, text: &str) -> DocumentRow {
             rates: Some(Vec::new()),
             product: None,
         },
-        repair: None,
+        misplacement: None,
     }
 }
 

@@ -35,7 +35,7 @@ pub(super) async fn apply_settings(
     let mut position = draft.fiscal_position;
 
     for row in &draft.rows {
-        if let Some(Repair::Move(place)) = &row.repair {
+        if let Some(Repair::Move(place)) = row.repair() {
             commands.push(command(row, &row.price.taxes, Some(place.account)));
             position = place.fiscal_position;
         }

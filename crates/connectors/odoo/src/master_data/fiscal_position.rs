@@ -78,6 +78,31 @@ pub(crate) async fn is_domestic(session: &Session<'_>, position: i64) -> Result<
     Ok(domestic(session, home).await? == Some(position))
 }
 
+/// Whether a German company charges these taxes for another country, as under the One Stop Shop.
+///
+/// Only their position shows that, because Odoo gives such a tax the company's own country. Other
+/// countries' charts are left out: an account there may serve domestic and foreign sales alike.
+pub(crate) async fn is_foreign(
+    session: &Session<'_>,
+    tax_ids: &BTreeSet<i64>,
+) -> Result<bool, Failure> {
+    let company = company::read(session).await?;
+    let Some(home @ "DE") = company.text("country_code") else {
+        return Ok(false);
+    };
+    let Some(position) = of_taxes(session, tax_ids).await? else {
+        return Ok(false);
+    };
+
+    let domain = json!([
+        ["id", "=", position],
+        ["country_id", "!=", false],
+        ["country_id.code", "!=", home]
+    ]);
+    let abroad = session.api.search(FISCAL_POSITION, domain, &["id"]).await?;
+    Ok(!abroad.is_empty() && !is_domestic(session, position).await?)
+}
+
 /// What operators know a position by.
 pub(crate) async fn name(session: &Session<'_>, position: i64) -> Result<String, Failure> {
     let domain = json!([["id", "=", position]]);

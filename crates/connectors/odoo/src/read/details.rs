@@ -75,29 +75,40 @@ impl DocumentRow {
         !is_no_sale && !product.default_taxes.is_empty()
     }
 
-    /// The row's revenue, if its account belongs to another rate.
-    pub(super) fn misplaced(&self, options: &Options) -> Option<MisplacedRevenue> {
+    /// The row's revenue, if it is misplaced on its account.
+    fn misplaced(&self, options: &Options) -> Option<MisplacedRevenue> {
         if !self.is_revenue() {
             return None;
         }
 
-        let remedy = match &self.repair {
+        let remedy = match self.repair() {
             Some(Repair::Advise(remedy)) => remedy,
             _ => &Remedy::CorrectDraft,
         };
 
         let revenue = &self.revenue;
+        let account = revenue.account.as_ref()?;
+        let rate = match &self.misplacement {
+            Some(misplacement) => misplacement.rate,
+            None => account.other_rate(revenue.rates.as_ref()?, options)?,
+        };
+
         let product = revenue.product.as_ref().map(RevenueProduct::label);
         Some(MisplacedRevenue {
-            rate: revenue.misplaced_rate(options)?,
-            account: revenue.account.as_ref()?.name.clone(),
+            rate,
+            account: account.name.clone(),
             product: product.unwrap_or("a row without a product").to_owned(),
-            can_be_moved: matches!(self.repair, Some(Repair::Move(_))),
+            can_be_moved: matches!(self.repair(), Some(Repair::Move(_))),
             remedy: remedy.to_string(),
         })
     }
 
-    fn is_revenue(&self) -> bool {
+    /// What would fix the row's revenue, if that is misplaced on a draft.
+    pub(crate) fn repair(&self) -> Option<&Repair> {
+        self.misplacement.as_ref().map(|found| &found.repair)
+    }
+
+    pub(super) fn is_revenue(&self) -> bool {
         !self.total.is_zero() && !self.is_down_payment
     }
 }

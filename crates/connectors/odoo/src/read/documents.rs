@@ -72,8 +72,15 @@ pub(crate) struct DocumentRow {
     /// Including tax.
     pub(crate) total: Decimal,
     pub(crate) revenue: Revenue,
-    /// What would mend the row's revenue, if that is misplaced on a draft.
-    pub(crate) repair: Option<Repair>,
+    /// Set if the row's revenue is misplaced on a draft.
+    pub(crate) misplacement: Option<Misplacement>,
+}
+
+/// The rate at which a row's revenue is misplaced, and what would fix that.
+#[derive(Clone, Debug)]
+pub(crate) struct Misplacement {
+    pub(crate) rate: Decimal,
+    pub(crate) repair: Repair,
 }
 
 /// What mends misplaced revenue.
@@ -215,8 +222,8 @@ pub(super) struct DocumentRecords {
     pub(super) records: Vec<Json>,
     /// Those of the credit notes. The service gives an invoice none.
     pub(super) external_ids: ExternalIds,
-    /// The [repairs](DocumentRow::repair), by the id of their row.
-    pub(super) repairs: HashMap<i64, Repair>,
+    /// Each [misplacement](DocumentRow::misplacement) with its repair, by the id of its row.
+    pub(super) repairs: HashMap<i64, Misplacement>,
 }
 
 impl DocumentRecords {
@@ -326,7 +333,7 @@ impl DocumentRecords {
             price: Price::of(row),
             total: figure(row, "price_total"),
             revenue: Revenue::of(row),
-            repair: self.repairs.get(&row_id).cloned(),
+            misplacement: self.repairs.get(&row_id).cloned(),
         }
     }
 }

@@ -7,7 +7,7 @@ use connector::erp::value::{id, records};
 use model::json::Json;
 use serde_json::{Value, json};
 
-use super::documents::{self, DocumentRecords, OdooDocument, Repair, RevenuePlace};
+use super::documents::{self, DocumentRecords, Misplacement, OdooDocument, Repair, RevenuePlace};
 use super::domain::Domain;
 use super::external_ids::ExternalIds;
 use super::goods::{self, LineDetails};
@@ -18,7 +18,7 @@ use crate::external_id::ExternalId;
 use crate::master_data::fiscal_position;
 use crate::master_data::units::Units;
 use crate::record::{DOCUMENT, JOURNAL_ITEM, PAYMENT, PICKING, SALE, SALE_LINE, ids};
-use crate::revenue::Chart;
+use crate::revenue::{Chart, Remedy};
 use crate::session::Session;
 use crate::{lookup, rights};
 
@@ -104,16 +104,21 @@ pub(super) async fn documents(
 }
 
 /// What mends the misplaced revenue of these drafts, by the id of its row. Without misplaced revenue
-/// this asks nothing.
+/// this reads at most cached master data.
 pub(super) async fn repairs(
     session: &Session<'_>,
     drafts: &[OdooDocument],
-) -> Result<HashMap<i64, Repair>, Failure> {
+) -> Result<HashMap<i64, Misplacement>, Failure> {
     let mut misplaced = Vec::new();
     for draft in drafts {
-        for row in &draft.rows {
-            if let Some(revenue) = row.misplaced(session.options) {
-                misplaced.push((draft, row, revenue.rate));
+        for row in draft.rows.iter().filter(|row| row.is_revenue()) {
+            let (Some(account), Some(rates)) = (&row.revenue.account, &row.revenue.rates) else {
+                continue;
+            };
+
+            let taxes: BTreeSet<i64> = row.price.taxes.iter().copied().collect();
+            if let Some(rate) = account.misplaced_rate(session, rates, &taxes).await? {
+                misplaced.push((draft, row, taxes, rate));
             }
         }
     }
@@ -124,8 +129,10 @@ pub(super) async fn repairs(
     }
 
     let mut chart = Chart::fetch(session).await?;
-    for (draft, row, rate) in misplaced {
+    for (draft, row, taxes, rate) in misplaced {
         let (Some(product), Some(rates)) = (&row.revenue.product, &row.revenue.rates) else {
+            let repair = Repair::Advise(Remedy::CorrectDraft);
+            repairs.insert(row.id, Misplacement { rate, repair });
             continue;
         };
 
@@ -133,18 +140,15 @@ pub(super) async fn repairs(
         let position = of_taxes.or(draft.fiscal_position);
 
         let repair = match chart.account_for_line(product, rates, position).await? {
-            Some(account) if chart.misplacing(account, rates).is_none() => {
+            Some(account) if chart.misplacing(account, rates, &taxes).await?.is_none() => {
                 Repair::Move(RevenuePlace {
                     account,
                     fiscal_position: position,
                 })
             }
-            _ => {
-                let taxes: BTreeSet<i64> = row.price.taxes.iter().copied().collect();
-                Repair::Advise(chart.remedy(product, rate, &taxes, position).await?)
-            }
+            _ => Repair::Advise(chart.remedy(product, rate, &taxes, position).await?),
         };
-        repairs.insert(row.id, repair);
+        repairs.insert(row.id, Misplacement { rate, repair });
     }
     Ok(repairs)
 }

@@ -58,7 +58,7 @@ pub(super) async fn advice(session: &Session<'_>) -> Result<Vec<String>, Failure
 
         for product in products_with(session, &mut chart, tax.rate, &samples).await? {
             if let Some(id) = chart.account_of(&product, position).await?
-                && let Some(account) = chart.misplacing(id, &rates)
+                && let Some(account) = chart.misplacing(id, &rates, &tax_ids).await?
             {
                 let text = format!("{} on '{}'", product.label(), account.name);
                 let remedy = chart.remedy(&product, tax.rate, &tax_ids, position).await?;
