@@ -1,4 +1,4 @@
-//! Upgrades: this version replays and delivers what the saved databases of version 0.4.0 hold.
+//! Upgrades: this version replays and delivers what the saved databases of earlier releases hold.
 //! `upgrade/README.md` describes them. The tests here apply to all of them.
 
 use std::collections::BTreeMap;
@@ -16,9 +16,10 @@ mod current_rows;
 mod oldest_rows;
 mod to_postgres;
 mod unsplit_refunds;
+mod version_1_0;
 
-/// A saved database of version 0.4.0, named after what it holds.
-#[derive(Clone, Copy, Debug)]
+/// A saved database. All but [`Saved::Version1_0`] are from version 0.4.0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Saved {
     /// Rows of the oldest shapes that are still read, with messages in every state.
     OldestRows,
@@ -26,12 +27,19 @@ pub enum Saved {
     UnsplitRefunds,
     /// What version 0.4.0 writes itself, and money that was booked by hand.
     CurrentRows,
+    /// What version 1.0.0 writes.
+    Version1_0,
 }
 
 impl Saved {
-    pub const ALL: [Saved; 3] = [Saved::OldestRows, Saved::UnsplitRefunds, Saved::CurrentRows];
+    pub const ALL: [Saved; 4] = [
+        Saved::OldestRows,
+        Saved::UnsplitRefunds,
+        Saved::CurrentRows,
+        Saved::Version1_0,
+    ];
 
-    /// Loads the database as version 0.4.0 left it.
+    /// Loads the database as its release left it.
     pub fn load(self, dialect: Dialect) -> Database {
         let database = Database::empty(dialect);
         database.execute(&self.read(dialect, "sql"));
@@ -47,12 +55,12 @@ impl Saved {
     /// last, so today's date does not matter.
     pub fn upgraded(self, dialect: Dialect) -> (Database, Value) {
         let database = self.load(dialect);
-        database.execute(
-            "UPDATE operations SET replay_until = '2999-01-01 00:00:00', remember_until = '2999-01-01 00:00:00' \
-             WHERE completed_at IS NOT NULL",
-        );
         migrate(&config(database.url(), &[]).database)
             .expect("the migrations apply to a saved database");
+        database.execute(
+            "UPDATE operations SET replay_until = '2999-01-01 00:00:00', retain_until = '2999-01-01 00:00:00' \
+             WHERE completed_at IS NOT NULL",
+        );
         (database, self.recording(dialect))
     }
 
@@ -61,6 +69,7 @@ impl Saved {
             Saved::OldestRows => "oldest_rows",
             Saved::UnsplitRefunds => "unsplit_refunds",
             Saved::CurrentRows => "current_rows",
+            Saved::Version1_0 => "version_1_0",
         };
         let name = match dialect {
             Dialect::Sqlite => "sqlite",
@@ -95,7 +104,7 @@ async fn stored_responses_replay_byte_for_byte(dialect: Dialect) {
 }
 
 #[db_test]
-async fn every_order_has_the_balance_that_version_0_4_0_returned(dialect: Dialect) {
+async fn every_order_has_its_recorded_balance(dialect: Dialect) {
     for saved in Saved::ALL {
         let (database, recording) = saved.upgraded(dialect);
         assert_balances(saved, &database, &recording).await;
@@ -112,7 +121,7 @@ async fn the_balances_do_not_depend_on_closed_issues(dialect: Dialect) {
     }
 }
 
-/// Expects every order to have the balance that version 0.4.0 returned for it.
+/// Expects every order to have the balance that was recorded for it.
 async fn assert_balances(saved: Saved, database: &Database, recording: &Value) {
     let dialect = database.dialect();
     let balances: Vec<Value> = serde_json::from_str(&saved.read(dialect, "balances.json"))
@@ -125,11 +134,12 @@ async fn assert_balances(saved: Saved, database: &Database, recording: &Value) {
         let path = format!("/v1/orders/{}", text(&expected["orderId"]));
         let order = caller.get(&path).await.expect(200).json();
 
-        // The one deliberate change: an abandoned order sells nothing, so its money is owed back.
+        // The one deliberate change: since version 1.0, an abandoned order sells nothing, so its
+        // money is owed back.
         let mut balance = expected["balance"].clone();
         let order_id = text(&expected["orderId"]);
         let abandoned = format!("orders WHERE order_id = '{order_id}' AND given_up_at IS NOT NULL");
-        if database.count(&abandoned) == 1 {
+        if saved != Saved::Version1_0 && database.count(&abandoned) == 1 {
             balance["netSale"] = json!("0");
             balance["owed"] = balance["netPaid"].clone();
             if balance["netPaid"] != "0" {
@@ -213,6 +223,13 @@ async fn open_issues_keep_their_ids_and_codes(dialect: Dialect) {
             let operator = caller_of(tenant, &service, &recording);
             let page = operator.get("/v1/issues?limit=100").await.expect(200);
             let listed = codes_by("issueId", list(&page.json()["issues"]));
+
+            // Since version 0.5.0, the page is a single list of issues.
+            if let Some(recorded) = old_page.get("issues") {
+                let expected = codes_by("issueId", list(recorded));
+                assert_eq!(listed, expected, "{saved:?}, {dialect:?}, {tenant}");
+                continue;
+            }
 
             // A payment that waits for a rejected order is not listed beside that rejection.
             let stored = before.rows(&format!(

@@ -1,4 +1,4 @@
-//! The commands of `docs/guides/sqlite-to-postgresql.md`, run on a saved database.
+//! The commands of `docs/guides/sqlite-to-postgresql.md`, run on saved databases.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,13 +9,13 @@ use regex::Regex;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{Saved, assert_replays, current_rows, text};
+use super::{Saved, assert_replays, current_rows, text, version_1_0};
 use support::database::{Database, Dialect};
 use support::process;
 
 const GUIDE: &str = include_str!("../../../../docs/guides/sqlite-to-postgresql.md");
 
-/// A row for each table that is empty in the saved database, and values that a copy could mangle.
+/// A row for each table that is empty in the saved databases, and values that a copy could mangle.
 const MORE_ROWS: &str = r"
     INSERT INTO stock (tenant_id, sku, on_hand, created_at, updated_at)
         VALUES ('acme', 'MUG', 9007199254740993, '2027-01-02 10:00:00', '2027-01-02 10:00:00.123456');
@@ -145,6 +145,16 @@ async fn the_guide_moves_every_row_and_nothing_is_sent_twice_needs_pgloader_need
         support::needs::program(program);
     }
 
+    let (_postgres, moved) = follow_the_guide(Saved::CurrentRows).await;
+    current_rows::assert_only_waiting_messages_are_sent(&moved, Dialect::Sqlite).await;
+
+    let (_postgres, moved) = follow_the_guide(Saved::Version1_0).await;
+    version_1_0::assert_only_waiting_messages_are_sent(&moved, Dialect::Sqlite).await;
+}
+
+/// Moves a saved SQLite database, and expects the same rows and replays on PostgreSQL. Returns the
+/// new database, which is deleted when dropped, and the same database as its owner sees it.
+async fn follow_the_guide(saved: Saved) -> (Database, Database) {
     let fences = Regex::new("(?s)```sh\n(.*?)```").expect("the pattern is valid");
     let blocks: Vec<&str> = fences
         .captures_iter(GUIDE)
@@ -154,7 +164,7 @@ async fn the_guide_moves_every_row_and_nothing_is_sent_twice_needs_pgloader_need
         panic!("the guide has other steps: {blocks:#?}");
     };
 
-    let (sqlite, recording) = Saved::CurrentRows.upgraded(Dialect::Sqlite);
+    let (sqlite, recording) = saved.upgraded(Dialect::Sqlite);
     sqlite.execute(MORE_ROWS);
     let tables = sqlite.rows(
         "SELECT name FROM sqlite_master WHERE type = 'table' \
@@ -193,5 +203,5 @@ async fn the_guide_moves_every_row_and_nothing_is_sent_twice_needs_pgloader_need
 
     let moved = Database::guest(&shell.postgres_url);
     assert_replays(&moved, &recording).await;
-    current_rows::assert_only_waiting_messages_are_sent(&moved, Dialect::Sqlite).await;
+    (postgres, moved)
 }
