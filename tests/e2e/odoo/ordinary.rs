@@ -38,7 +38,7 @@ fn sixty_ordinary_orders_end_without_an_issue() {
             &shop.tax_option("EXPORT:0", TAX_EXPORT),
         ]);
         assert!(
-            !warnings.contains("account for a different rate"),
+            !warnings.contains("account for a different tax"),
             "{warnings}"
         );
 

@@ -354,7 +354,7 @@ async fn drafts_that_wait_for_one_setting_share_one_issue_and_go_on_once_it_is_m
     let operator = Operator::new(&world).await;
     let list = operator.page("/desk/issues").await;
     assert_snapshot!(html::text(&list, ".issue-text p"), @"
-    Invoices aren't being posted, because revenue from 'SHIPPING' at 7 % would be booked to '8400', which belongs to another rate.
+    Invoices aren't being posted, because revenue from 'SHIPPING' at 7 % would be booked to '8400', which is meant for a different tax.
     Ask your administrator to change the setting described in the details. The service then posts the drafts automatically.
     ");
     assert_snapshot!(html::text(&list, ".technical summary"), @"Details for your administrator");

@@ -209,7 +209,7 @@ fn issue_of_setting(setting: &MissingSetting) -> Issue {
             .subject(&format!("revenue-account {}", digest(remedy)))
             .value(&format!(
                 "revenue from '{product}' at {rate} % would be booked to '{account}', which \
-                 belongs to another rate"
+                 is meant for a different tax"
             ))
             .detail(&format!("In the ERP, {remedy}. Then choose Check again")),
     }

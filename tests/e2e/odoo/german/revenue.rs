@@ -25,7 +25,7 @@ async fn shipping_waits_for_a_product_of_its_rate_and_a_credit_note_follows_its_
     let warning = shop.connect(&[]);
     assert!(
         warning.contains(
-            "revenue at 7 % would be booked to the account for a different rate: SHIPPING"
+            "revenue at 7 % would be booked to the account for a different tax: SHIPPING"
         ),
         "{warning}"
     );
@@ -42,7 +42,7 @@ async fn shipping_waits_for_a_product_of_its_rate_and_a_credit_note_follows_its_
         .create_taxed_product("SHIPPING-7", "service", TAX_7);
     let warning = shop.connect(&["--shipping-sku", "7=SHIPPING-7"]);
     assert!(
-        !warning.contains("account for a different rate"),
+        !warning.contains("account for a different tax"),
         "{warning}"
     );
     shop.settle().await;

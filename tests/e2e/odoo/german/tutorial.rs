@@ -214,7 +214,7 @@ async fn a_foreign_tax_with_the_domestic_rate_waits_for_its_account_mapping(worl
         .lines()
         .filter(|line| line.contains("OSS B2C Cyprus"))
         .collect();
-    assert_snapshot!(warnings.join("\n"), @"warning: revenue at 19 % would be booked to the account for a different rate: DISCOUNT on 'Revenue, 19 % VAT', SHIPPING on 'Revenue, 19 % VAT'; open the fiscal position 'OSS B2C Cyprus', and under Account Mapping replace each revenue account of your products with one that fits all sales of that position");
+    assert_snapshot!(warnings.join("\n"), @"warning: revenue at 19 % would be booked to the account for a different tax: DISCOUNT on 'Revenue, 19 % VAT', SHIPPING on 'Revenue, 19 % VAT'; open the fiscal position 'OSS B2C Cyprus', and under Account Mapping replace each revenue account of your products with one that fits all sales of that position");
     shop.connect_as_in_tutorial(&[&for_cyprus, "--accept-revenue-account", "19"]);
 
     // Cyprus charges 19 %, like Germany. The untaxed row is the free shipping.
@@ -225,7 +225,7 @@ async fn a_foreign_tax_with_the_domestic_rate_waits_for_its_account_mapping(worl
         &["setting_missing"],
     );
     let issues = shop.listed_issues().await;
-    assert_snapshot!(issues[0]["detail"].as_str().expect("it is text"), @"Invoices aren't being posted, because revenue from 'MUG-01' at 19 % would be booked to 'Revenue, 19 % VAT', which belongs to another rate. Ask your administrator to change the setting described in the details. The service then posts the drafts automatically. In the ERP, open the fiscal position 'OSS B2C Cyprus', and under Account Mapping replace each revenue account of your products with one that fits all sales of that position. Then choose Check again.");
+    assert_snapshot!(issues[0]["detail"].as_str().expect("it is text"), @"Invoices aren't being posted, because revenue from 'MUG-01' at 19 % would be booked to 'Revenue, 19 % VAT', which is meant for a different tax. Ask your administrator to change the setting described in the details. The service then posts the drafts automatically. In the ERP, open the fiscal position 'OSS B2C Cyprus', and under Account Mapping replace each revenue account of your products with one that fits all sales of that position. Then choose Check again.");
 
     shop.map_revenue_accounts("OSS B2C Cyprus");
     shop.resolve(&json!({"outcome": "again"})).await;

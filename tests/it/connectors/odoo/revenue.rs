@@ -245,9 +245,9 @@ async fn the_check_gives_revenue_on_the_account_of_another_rate_one_remedy() {
         warnings.extend(found);
     }
     assert_snapshot!(warnings.join("\n"), @"
-    warning: revenue at 7 % would be booked to the account for a different rate: SHIP on '8400 Revenue'; create a service with the tax and the income account of 7 %, and run 'erp change' with --shipping-sku 7=CODE
-    warning: revenue at 21 % would be booked to the account for a different rate: ABC on '8400 Revenue', BOOK on '8300 Revenue', SHIP on '8400 Revenue'; give this tax of 21 % a fiscal position of its own, which replaces each revenue account of your products under Account Mapping
-    warning: revenue at 21 % would be booked to the account for a different rate: ABC on '8400 Revenue', BOOK on '8300 Revenue', SHIP on '8400 Revenue'; open the fiscal position 'OSS B2C Netherlands', and under Account Mapping replace each revenue account of your products with one that fits all sales of that position
+    warning: revenue at 7 % would be booked to the account for a different tax: SHIP on '8400 Revenue'; create a service with the tax and the income account of 7 %, and run 'erp change' with --shipping-sku 7=CODE
+    warning: revenue at 21 % would be booked to the account for a different tax: ABC on '8400 Revenue', BOOK on '8300 Revenue', SHIP on '8400 Revenue'; give this tax of 21 % a fiscal position of its own, which replaces each revenue account of your products under Account Mapping
+    warning: revenue at 21 % would be booked to the account for a different tax: ABC on '8400 Revenue', BOOK on '8300 Revenue', SHIP on '8400 Revenue'; open the fiscal position 'OSS B2C Netherlands', and under Account Mapping replace each revenue account of your products with one that fits all sales of that position
     ");
 
     let for_any_rate = FakeOdoo::start();

@@ -169,7 +169,7 @@ fn warning(misplaced: Misplaced, remedy: &Remedy) -> String {
     let rates: Vec<String> = misplaced.rates.iter().map(ToString::to_string).collect();
 
     format!(
-        "warning: revenue at {} % would be booked to the account for a different rate: {}; \
+        "warning: revenue at {} % would be booked to the account for a different tax: {}; \
          {remedy}",
         rates.join(" and "),
         Vec::from_iter(misplaced.products).join(", ")
