@@ -1,5 +1,7 @@
 //! Accessibility and usability: colour schemes, small screens, keyboard use and auto-refresh.
 
+use insta::assert_snapshot;
+use regex::Regex;
 use serde_json::json;
 use thirtyfour::prelude::*;
 
@@ -63,7 +65,7 @@ fn every_page_is_accessible() {
                 }
                 browser.run("document.querySelector('.all').click()").await;
                 browser.click("Close selected").await;
-                browser.reads("Close 1 issue?").await;
+                browser.shows("[action$=apply]:has([name=action][value=close])").await;
                 check(&format!("the preview in {scheme}")).await;
             }
         })
@@ -87,7 +89,7 @@ fn auto_refresh_preserves_user_input() {
             let body =
                 json!({"orderId": order_id, "amount": "1", "currency": "EUR", "method": "card"});
             shop.post("/v1/payments", "p1", &body).await.expect(201);
-            browser.reads("Paid: 1.00 EUR").await;
+            browser.reads_in("#history", "1.00 EUR").await;
             let typed = browser
                 .run("return document.querySelector('[name=reason]').value")
                 .await;
@@ -104,19 +106,27 @@ fn a_failed_refresh_shows_a_warning() {
         let shop = shop_with(&world, &erp, "hold");
         browse(world.address(), async |browser: &Browser| {
             browser.sign_in(shop.api_key().expect("it has one")).await;
-            browser.reads("Orders per hour").await;
-            let line =
-                async || browser.run("return refresh().then(() => document.getElementById('stale').innerText)").await;
+            browser.shows("#summary").await;
+            let time = Regex::new(r"\w+,? \d\d:\d\d").expect("a pattern");
+            let warning = async || time.replace(&browser.text_of("#stale:not(:empty)").await, "[time]").into_owned();
+
             world.database().execute("ALTER TABLE desk_sessions RENAME TO away");
-            browser.reads("It couldn't be refreshed").await;
+            let of_failure = warning().await;
+            assert_snapshot!(of_failure, @"⚠ This page is as of [time]. It couldn't be refreshed. Retrying automatically.");
+
             world.database().execute("ALTER TABLE away RENAME TO desk_sessions");
-            assert_eq!(line().await, "");
+            let line = "return refresh().then(() => document.getElementById('stale').innerText)";
+            assert_eq!(browser.run(line).await, "");
+
             let of_a_proxy = "const own = fetch; fetch = async () => new Response('Back soon'); \
                 return refresh().then(() => { fetch = own; return document.querySelector('main').innerText })";
             let shown = browser.run(of_a_proxy).await.to_string();
-            assert!(shown.contains("couldn't be refreshed") && shown.contains("Orders per hour"), "{shown}");
+            assert!(time.replace(&shown, "[time]").contains(&of_failure), "{shown}");
+            browser.shows("#summary").await;
+
             world.database().execute("DELETE FROM desk_sessions");
-            assert!(line().await.as_str().is_some_and(|line| line.ends_with("to sign in again.")));
+            browser.run("return refresh()").await;
+            assert_snapshot!(warning().await, @"⚠ This page is as of [time]. Your session has expired. Reload the page to sign in again.");
         })
         .await;
     });
@@ -130,7 +140,7 @@ fn keyboard_shortcuts_work() {
         let (order_id, _) = create(&shop, "1").await;
         browse(world.address(), async |browser: &Browser| {
             browser.sign_in(shop.api_key().expect("it has one")).await;
-            browser.reads("Orders per hour").await;
+            browser.shows("#summary").await;
             let press = async |keys: TypingData| {
                 browser.is_complete().await;
                 browser
@@ -142,15 +152,13 @@ fn keyboard_shortcuts_work() {
                     .expect("there is a keyboard");
             };
             press("?".into()).await;
-            browser.reads("Find an order").await;
+            browser.shows("#keys").await;
             press(String::new() + Key::Escape).await;
             press("5".into()).await;
-            browser
-                .reads("Audit log of decisions and security events")
-                .await;
+            browser.shows("#audit-log").await;
             press("/".into()).await;
             press(order_id + Key::Enter).await;
-            browser.reads("Order details").await;
+            browser.shows("#content").await;
         })
         .await;
     });

@@ -1,4 +1,5 @@
-//! Drives Chromium through `WebDriver`. Elements are selected by their visible text.
+//! Drives Chromium through `WebDriver`. Controls are selected by their visible text, and
+//! messages by their place on the page.
 
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -167,6 +168,41 @@ impl Browser {
             self.text().await.contains(words).then_some(())
         })
         .await;
+    }
+
+    /// Waits until an element that matches a CSS selector is visible.
+    pub async fn shows(&self, selector: &str) {
+        self.text_of(selector).await;
+    }
+
+    /// Like [`Browser::shows`], and returns the text of the first such element.
+    pub async fn text_of(&self, selector: &str) -> String {
+        eventually(SOON, selector, async || self.visible_text(selector).await).await
+    }
+
+    /// Like [`Browser::reads`], within the first visible element that matches a CSS selector.
+    pub async fn reads_in(&self, selector: &str, words: &str) {
+        eventually(SOON, &format!("{words:?} in {selector}"), async || {
+            let text = self.visible_text(selector).await?;
+            text.contains(words).then_some(())
+        })
+        .await;
+    }
+
+    /// Waits for the notice that confirms an action, and returns its text.
+    pub async fn notice(&self) -> String {
+        self.text_of(".notice.info[role=status]").await
+    }
+
+    async fn visible_text(&self, selector: &str) -> Option<String> {
+        let script = "return [...document.querySelectorAll(arguments[0])]
+            .find((element) => element.checkVisibility())?.innerText";
+        let text = self
+            .driver
+            .execute(script, vec![json!(selector)])
+            .await
+            .ok()?;
+        text.json().as_str().map(str::to_owned)
     }
 
     /// Waits until the page and its script are there: a key that is pressed before is lost.

@@ -1,5 +1,6 @@
 //! Operator workflows: find an order, read its issue, retry or resolve it, and see the result.
 
+use insta::assert_snapshot;
 use serde_json::{Value, json};
 
 use super::browser::{Browser, browse};
@@ -16,6 +17,12 @@ pub const SCOPES: &[&str] = &[
     "operations:read",
     "operations:manage",
 ];
+
+/// Selects the sentence that says where an order is.
+pub const HEADLINE: &str = "#state .titled + p";
+
+/// Selects the status badge of an order that the ERP has.
+const CONFIRMED: &str = "#state .badge.good:first-child";
 
 pub fn key_of(world: &World, person: &str, scopes: &[&str]) -> String {
     world
@@ -51,18 +58,18 @@ fn an_order_is_found_by_email_and_retried() {
         relay.drain(&world).await;
         browse(world.address(), async |browser: &Browser| {
             browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
-            browser.reads("1 issue needs attention").await;
+            assert_eq!(browser.text_of("#count").await, "1");
             browser.search("Jana@Example.org").await;
-            browser.reads("Order 1042").await;
-            browser.reads("It didn't arrive.").await;
+            browser.reads_in("#state h1", "1042").await;
+            assert_snapshot!(browser.text_of(".case .issue-text p + p").await, @"It didn't arrive. Once the problem is fixed, choose Retry. It's safe to retry.");
             browser
                 .fill("Reason for retrying", "The ERP is back.")
                 .await;
             browser.click("Retry").await;
-            browser.reads("Retry scheduled").await;
+            assert_snapshot!(browser.notice().await, @"Retry scheduled. This page updates automatically.");
             relay.drain(&world).await;
             // The page renews itself.
-            browser.reads("The ERP has it as").await;
+            browser.shows(CONFIRMED).await;
             browser.reads("The ERP is back.").await;
         })
         .await;
@@ -85,23 +92,21 @@ fn manual_resolution_is_recorded_in_the_audit_log() {
         browse(world.address(), async |browser: &Browser| {
             browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
             browser.click("View issues").await;
-            browser.reads("Check first").await;
+            assert_snapshot!(browser.text_of("#issues .state .badge").await, @"Check first");
             browser.click("1042").await;
-            browser
-                .reads("It may have arrived, so a retry could create a duplicate.")
-                .await;
+            assert_snapshot!(browser.text_of(".case .issue-text p").await, @"It may have arrived, so a retry could create a duplicate. Check the ERP first.");
             browser.fill("ERP reference", "SO-77").await;
             browser
                 .fill("How did you verify it?", "I saw it there.")
                 .await;
             browser.click("Mark as delivered").await;
-            browser.reads("The ERP has it as SO-77").await;
+            browser.reads_in(HEADLINE, "SO-77").await;
             browser.click("Audit log").await;
             browser.reads("I saw it there.").await;
             browser.reads("anna").await;
             // The ERP's number finds it, too.
             browser.search("SO-77").await;
-            browser.reads("Order 1042").await;
+            browser.reads_in("#state h1", "1042").await;
         })
         .await;
         assert_eq!(erp.requests("POST").len(), 1, "nothing was sent again");
@@ -132,18 +137,21 @@ fn rejected_orders_can_be_resent_or_closed() {
             browser.search("1@example.org").await;
             browser.reads("there is no product ABC").await;
             browser.click("Resend").await;
-            browser.reads("Retry scheduled").await;
+            assert_snapshot!(browser.notice().await, @"Retry scheduled. This page updates automatically.");
             relay.drain(&world).await;
-            browser.reads("The ERP has it as").await;
+            browser.shows(CONFIRMED).await;
             browser.search("2@example.org").await;
             browser.click("Close the order…").await;
             browser
                 .fill("Reason for closing", "The customer bought it elsewhere.")
                 .await;
             browser.click("Close order").await;
-            browser.reads("delivery was abandoned").await;
+            browser
+                .shows("#state + #cases:not(:has(.case)) + .columns")
+                .await;
+            assert_snapshot!(browser.text_of(HEADLINE).await, @"Not in the ERP: delivery was abandoned · Unpaid · Not shipped");
             browser.go("/desk/issues").await;
-            browser.reads("Nothing needs attention").await;
+            browser.shows("#issues .empty.good").await;
             browser.click("Audit log").await;
             browser.reads("The customer bought it elsewhere.").await;
         })
@@ -173,10 +181,10 @@ fn bulk_retry_covers_safe_cases_and_is_idempotent() {
             browser.go("/desk/issues").await;
             browser.is_complete().await;
             browser.run("document.querySelectorAll('.all').forEach((group) => group.click())").await;
-            browser.reads("3 selected").await;
+            browser.reads_in("#selected", "3").await;
             browser.click("Retry selected").await;
-            browser.reads("Retry 2 issues?").await;
-            browser.reads("could create a duplicate").await;
+            assert_snapshot!(browser.text_of("main:has([action$=apply]) h1").await, @"Retry 2 issues?");
+            assert_snapshot!(browser.text_of(".cause strong").await, @"It may have arrived, so a retry could create a duplicate.");
             browser.fill("Reason for retrying", "It is up.").await;
             // Two requests for one decision, as a double click makes them.
             let twice = "const form = document.querySelector('main form');
@@ -184,7 +192,7 @@ fn bulk_retry_covers_safe_cases_and_is_idempotent() {
                 return Promise.all([send(), send()]).then((all) => all.map((answer) => answer.status));";
             assert_eq!(browser.run(twice).await, json!([200, 200]));
             browser.go("/desk/issues").await;
-            browser.reads("1 issue needs attention").await;
+            assert_eq!(browser.text_of("#count").await, "1");
         })
         .await;
         let one = json!({"client_id": "anna", "decision": "retry", "reason": "It is up."});
@@ -203,13 +211,14 @@ fn date_filters_use_the_browsers_time_zone() {
         browse(world.address(), async |browser: &Browser| {
             browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
             browser.is_in("Pacific/Auckland").await;
-            for (day, words) in [("2026-12-17", "No orders match these filters."), ("2026-12-18", "Jana")] {
+            for (day, result) in [("2026-12-17", ".empty"), ("2026-12-18", "tbody tr")] {
                 browser.go("/desk/orders").await;
                 let script = format!(
                     "const form = document.getElementById('filters'); form.from.value = form.to.value = '{day}'; form.requestSubmit()"
                 );
                 browser.run(&script).await;
-                browser.reads(words).await;
+                // Only a filtered page has the link that clears the filters.
+                browser.shows(&format!("#filters:has(a) + #orders {result}")).await;
                 assert_eq!(browser.run("return document.querySelector('[name=from]').value").await, json!(day));
             }
         })

@@ -1,5 +1,6 @@
 //! What a clerk repairs without a shell, and what a read-only key cannot.
 
+use insta::assert_snapshot;
 use order_service::connections::connection::{Connection, Destination};
 use serde_json::{Value, json};
 use support::database::Dialect;
@@ -10,7 +11,7 @@ use support::relay::{FAST, ManualRelay, SECRET, create, remote, set, shop_with};
 use support::world::{TENANT, World, prove};
 
 use super::browser::{Browser, browse};
-use super::decisions::{SCOPES, decisions, key_of};
+use super::decisions::{HEADLINE, SCOPES, decisions, key_of};
 
 /// Connects the tenant to an Odoo, which the desk can reach too. Returns the shop.
 pub async fn shop_with_odoo(world: &World, odoo: &FakeOdoo) -> Caller {
@@ -65,14 +66,19 @@ fn an_unknown_sku_is_mapped_and_five_orders_are_resent() {
         browse(world.address(), async |browser: &Browser| {
             browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
             browser.click("View issues").await;
-            browser.reads("Odoo needs a product for SKU TEE-2019").await;
+            browser
+                .reads_in(
+                    "#issues .group:has([href$='TEE-2019']) .issue-text",
+                    "TEE-2019",
+                )
+                .await;
             browser.click("Map and resend").await;
-            browser.reads("Map SKU TEE-2019").await;
+            browser.reads_in("h1", "TEE-2019").await;
             browser.tick("Tee shirt").await;
             browser.click("Save and resend 5 orders").await;
-            browser.reads("Mapping saved.").await;
-            browser.reads("1 issue needs attention").await;
-            browser.reads("SKU MUG-2019").await;
+            assert_snapshot!(browser.notice().await, @"Mapping saved. Orders that were waiting for it are being resent.");
+            assert_eq!(browser.text_of("#count").await, "1");
+            browser.reads_in("#issues .group", "MUG-2019").await;
         })
         .await;
         relay.drain(&world).await;
@@ -105,15 +111,15 @@ fn an_address_is_corrected_and_the_order_is_resent() {
             browser.fill("Country code", "Germany").await;
             browser.fill("Postal code", "53111").await;
             browser.click("Save and resend").await;
-            browser.reads("Check the 'country' field").await;
+            assert_snapshot!(browser.text_of(".notice.bad").await, @"Check the 'country' field. This must be an ISO 3166-1 alpha-2 country code, such as SK.");
             browser.fill("Country code", "DE").await;
             browser.click("Save and resend").await;
-            browser.reads("changing the country from DK to DE").await;
+            assert_snapshot!(browser.text_of(".notice.warning strong").await, @"Not saved yet: you're changing the country from DK to DE.");
             browser.tick("The tax is also correct").await;
             browser.click("Save and resend").await;
             browser.reads("53111 Bonn").await;
             relay.drain(&world).await;
-            browser.reads("Odoo has it as S00001").await;
+            browser.reads_in(HEADLINE, "S00001").await;
         })
         .await;
         let is_corrected =
@@ -135,8 +141,8 @@ fn an_unsafe_retry_cannot_be_made_by_accident() {
             browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
             browser.go(&format!("/desk/orders/{order_id}")).await;
             let visible = "return [...document.querySelectorAll('.case button')]
-                .filter((button) => button.checkVisibility()).map((button) => button.innerText)";
-            assert_eq!(browser.run(visible).await, json!(["Mark as delivered"]));
+                .filter((button) => button.checkVisibility()).map((button) => button.innerText).join()";
+            assert_snapshot!(browser.run(visible).await, @r#""Mark as delivered""#);
 
             let missing =
                 "return [...document.querySelectorAll('[action$=retry] input:invalid')].map((one) => one.name)";
@@ -150,7 +156,7 @@ fn an_unsafe_retry_cannot_be_made_by_accident() {
 
             browser.fill("Reason for retrying", "Not in the list of sales.").await;
             browser.click("Send again").await;
-            browser.reads("Retry scheduled").await;
+            assert_snapshot!(browser.notice().await, @"Retry scheduled. This page updates automatically.");
         })
         .await;
         relay.drain(&world).await;
@@ -173,13 +179,9 @@ fn a_link_to_a_form_opens_that_form() {
             browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
 
             // The first link loads the page, and the others stay on it.
-            for (anchor, button) in [
-                ("cancel", "Confirm cancellation"),
-                ("reversal", "Record the reversal"),
-                ("returned", "Record the returned money"),
-            ] {
+            for anchor in ["cancel", "reversal", "returned"] {
                 browser.go(&format!("{order}#{anchor}")).await;
-                browser.reads(button).await;
+                browser.shows(&format!("#{anchor} form button")).await;
             }
         })
         .await;
@@ -197,19 +199,19 @@ fn the_erp_is_paused_and_resumed() {
             browser.click("Pause…").await;
             browser.fill("Reason", "Odoo is being upgraded.").await;
             browser.click("Pause now").await;
-            browser.reads("is paused, messages are queued").await;
+            assert_snapshot!(browser.text_of(".connection:has(.badge.warning) .body > p").await, @"While this connection is paused, messages are queued. They're sent when you resume it.");
             browser.button("Resume").await;
             let order = buy(&shop, "1001", "ABC", "DE").await;
             assert_eq!(relay.step().await, 0);
             browser.go(&order).await;
-            browser.reads("The ERP connection is paused").await;
+            assert_snapshot!(browser.text_of("#state .notice.warning").await, @"The ERP connection is paused. The order is saved and will be sent when the connection is resumed. View connections");
 
             browser.click("View connections").await;
             browser.click("Test").await;
-            browser.reads("ERP: the test passed.").await;
+            browser.shows(".notice.good").await;
             assert_eq!(odoo.with(|odoo| odoo.orders.len()), 0);
             browser.click("Resume").await;
-            browser.reads("Resumed.").await;
+            assert_snapshot!(browser.notice().await, @"Resumed.");
             relay.drain(&world).await;
             browser.click("Audit log").await;
             browser.reads("Odoo is being upgraded.").await;
@@ -236,9 +238,9 @@ fn a_read_only_key_can_repair_nothing() {
             browser.sign_in(&key_of(&world, "guest", &["orders:read", "operations:read"])).await;
             let controls = "return document.querySelectorAll(
                 'main :is(form[method=post], [type=checkbox], a[href*=address], a[href*=edit])').length";
-            for (page, words) in [("/desk/issues", "TEE-2019"), (&order, "TEE-2019"), ("/desk/connections", "Healthy")] {
+            for (page, content) in [("/desk/issues", ".issue-text"), (&order, ".issue-text"), ("/desk/connections", ".connection .badge.good")] {
                 browser.go(page).await;
-                browser.reads(words).await;
+                browser.shows(content).await;
                 assert_eq!(browser.run(controls).await, json!(0), "{page}");
             }
             // A form that was made by hand is rejected too.

@@ -7,9 +7,11 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use insta::assert_snapshot;
 use support::database::Dialect;
 use support::ports::free_port;
 use support::process;
+use support::snapshot::masked;
 use support::wait::until;
 use support::world::{SCOPES, prove};
 use thirtyfour::prelude::*;
@@ -93,24 +95,29 @@ fn a_person_signs_in_through_the_provider_until_their_access_is_removed() {
             browser.go("/desk/audit-log").await;
             browser.click("Continue with single sign-on").await;
             log_in_at_provider(browser, "anna").await;
-            browser.reads("You don't have access to this desk").await;
-            browser.reads("your subject identifier: anna").await;
+            assert_snapshot!(browser.text_of(".alone [role=alert]").await, @"You don't have access to this desk. Your email address is anna@shop.example. To get access, give your administrator your subject identifier: anna");
             assert_eq!(browser.accessibility_violations().await, [] as [&str; 0]);
 
             run("person add --tenant acme --name anna --role operator --email anna@shop.example");
             run("person add --tenant globex --name anna --role viewer --subject anna");
             browser.click("Continue with single sign-on").await;
-            browser.reads("You have access to several tenants").await;
+            browser.shows("[href$='tenant=globex']").await;
             browser.click("acme").await;
 
             // She arrives at the page that she has asked for.
-            browser.reads("signed in").await;
-            browser.reads(&format!("subject anna of {issuer}")).await;
-            browser.reads("by the address anna@shop.example").await;
+            browser.shows("#audit-log").await;
+            let entries = "return [...document.querySelectorAll('#audit-log tbody tr')]
+                .map((row) => `${row.cells[1].innerText}: ${row.cells[2].innerText}`)
+                .filter((entry) => entry.includes('anna')).sort().join('\\n')";
+            let entries = browser.run(entries).await;
+            assert_snapshot!(masked(entries.as_str().expect("it is text")), @"
+            access granted: operator, by the address anna@shop.example
+            signed in: subject anna of http://localhost:[port]
+            ");
 
             run("person remove --tenant acme --name anna");
             browser.go("/desk/audit-log").await;
-            browser.reads("Continue with single sign-on").await;
+            browser.shows("[href^='/desk/sign-in/provider']").await;
         })
         .await;
     });
