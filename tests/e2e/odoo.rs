@@ -25,3 +25,4 @@ mod stock;
 mod tenant;
 mod upgrade;
 mod variable;
+mod wording;

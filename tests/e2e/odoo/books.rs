@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use connector::Failure;
 use connector::erp::{Gateway, MessageType, Outgoing};
+use insta::assert_snapshot;
 use ledger::{Ledger, OrderState, StoredLedger};
 use model::body::Body;
 use order_service::connections::connection::Connection;
 use order_service::connections::connectors;
+use regex::Regex;
 use serde_json::{Value, json};
 use support::conformance::Trial;
 
@@ -237,11 +239,12 @@ async fn each_order_gets_its_configured_tax() {
         "account.tax/action_archive",
         &json!({"ids": [included["19"]]}),
     );
+    let id = included["19"].to_string();
     let archived = sell(included, order(TAXED, |_| ())).await;
-    assert!(
-        matches!(&archived, Err(Failure::Unmapped { detail, .. }) if detail.contains("doesn't match an active sales tax")),
-        "{archived:?}"
-    );
+    let Err(Failure::Unmapped { detail, .. }) = archived else {
+        panic!("{archived:?}")
+    };
+    assert_snapshot!(detail.replace(&format!("={id}"), "=[id]"), @"item 1: --tax 19=[id] doesn't match an active sales tax in the ERP; choose another");
 }
 
 #[actix_web::test]
@@ -277,31 +280,33 @@ async fn check_finds_settings_that_would_make_orders_fail() {
     let Err(Failure::Misconfigured(text)) = found else {
         panic!("{found:?}")
     };
-    for problem in [
-        "--tax 19=9999 doesn't match an active sales tax",
-        "several matching taxes; choose one: --tax US:15=",
-        "no price list is in the company's currency, EUR",
-        "--shipping-sku MUG-01 names goods",
-        "--fee-sku NONE names no active product",
-        "--journal card=9999 doesn't match a bank or cash journal",
-    ] {
-        assert!(text.contains(problem), "{problem}: {text}");
-    }
+    let [tax_id, number] =
+        [r"15=\d+", r" (\(\d\))"].map(|pattern| Regex::new(pattern).expect(pattern));
+    let text = tax_id.replace_all(&text, "15=[id]");
+    assert_snapshot!(number.replace_all(&text, "\n$1"), @"
+    Odoo is reachable, but orders for the company 'My Company' would fail:
+    (1) --tax 19=9999 doesn't match an active sales tax in the ERP; choose another
+    (2) the ERP has several matching taxes; choose one: --tax US:15=[id] ('15%'), --tax US:15=[id] ('Another 15%')
+    (3) no price list is in the company's currency, EUR; create one, or choose the shop's with --pricelist
+    (4) --shipping-sku MUG-01 names goods, which Odoo would wait to ship; make it a service
+    (5) --fee-sku NONE names no active product
+    (6) --journal card=9999 doesn't match a bank or cash journal
+    ");
+
+    // Before version 19, Odoo also needs the API user to have an email address.
+    let problems = async || {
+        let failure = check(json!({})).await.expect_err("the problems remain");
+        failure.to_string()
+    };
+    let before = problems().await;
     write(
         &odoo,
         "res.users",
         odoo.id("res_users WHERE login = 'service'"),
         &json!({"email": false}),
     );
-    let text = check(json!({}))
-        .await
-        .expect_err("the problems remain")
-        .to_string();
-    assert_eq!(
-        text.contains("give the API user an email address"),
-        Odoo::version() < 19,
-        "{text}"
-    );
+    let after = problems().await;
+    assert_eq!(after != before, Odoo::version() < 19, "{after}");
 }
 
 #[actix_web::test]
@@ -435,7 +440,7 @@ async fn documents_are_fit_to_send() {
         "{delivery}"
     );
     let logged = format!(
-        "mail_message WHERE model = 'sale.order' AND body LIKE '%{internal}<br>Ordered at: %'"
+        "mail_message WHERE model = 'sale.order' AND body LIKE '%{internal}<br>%____-__-__ __:__%'"
     );
     assert_eq!(odoo.database.count(&logged), 1);
     // Staff who change a quantity keep the shop's price. Odoo 17 cannot, as the guide says.

@@ -1,6 +1,7 @@
 //! What Odoo's staff do on their own. A difference is an issue that ends once its advice is followed,
 //! and ordinary bookkeeping is none. A mug costs 12.90, a book 24.00, and shipping 4.90.
 
+use insta::assert_snapshot;
 use serde_json::{Value, json};
 
 use super::shop::{Article, BOOK, MUG, Shop};
@@ -71,10 +72,7 @@ async fn a_change_of_the_sale_is_an_issue_until_its_advice_is_followed(world: Wo
     shop.change_in_odoo(LINE, "name = '[BOOK] BOOK'", json!({"discount": 10}))
         .await;
     shop.move_to("Hof 2").await;
-    shop.expect_issue(
-        "net_sale_differs",
-        "41.80 EUR in the shop and 39.40 EUR in the ERP",
-    );
+    assert_snapshot!(shop.only_issue("net_sale_differs"), @"The order total after credits is 41.80 EUR in the shop and 39.40 EUR in the ERP. Either someone changed the sales order or one of its documents, or the ERP lost an edit when it was restored from a backup. Which amount is correct?");
     shop.edit(&[
         (MUG, 1),
         (
@@ -96,7 +94,10 @@ async fn a_change_of_the_sale_is_an_issue_until_its_advice_is_followed(world: Wo
         &json!({"order_id": shop.tenant.odoo.id("sale_order"), "product_id": cup, "price_unit": 5}),
     );
     shop.settle().await;
-    shop.expect_issue("excess_delivery", "1 of 'CUP'");
+    assert_snapshot!(shop.only_issue("excess_delivery"), @"
+    1 of 'CUP'
+    The shop expects 0 of 'CUP', but the ERP delivers 1. The order total after credits is 17.80 EUR in the shop and 23.55 EUR in the ERP. Why is the customer getting the extra goods?
+    ");
     shop.change_in_odoo(LINE, "true", json!({"product_uom_qty": 0}))
         .await;
     shop.expect_agreement();
@@ -110,14 +111,22 @@ async fn a_change_of_the_sale_is_an_issue_until_its_advice_is_followed(world: Wo
         .odoo
         .staff("stock.move/copy", &json!({"ids": [mug], "default": added}));
     shop.ship(1).await;
-    shop.expect_issue("excess_delivery", "1 of 'CUP'");
+    assert_snapshot!(shop.only_issue("excess_delivery"), @"
+    1 of 'CUP'
+    The shop expects 0 of 'CUP', but the ERP delivers 1. Why is the customer getting the extra goods?
+    ");
 
     // The book is refunded as an amount, and removed in Odoo.
     shop.buy(&[(MUG, 1), (BOOK, 1)]).await;
     shop.refund("24.00", &[]).await;
     shop.change_in_odoo(LINE, "name = '[BOOK] BOOK'", json!({"product_uom_qty": 0}))
         .await;
-    shop.expect_issue("short_delivery", "without refunding them again");
+    assert_snapshot!(shop.choices_of_only_issue("short_delivery"), @"
+    The 24.00 EUR already refunded was for them: remove them from the order in the shop, without refunding them again
+    They should still ship: add them to a delivery order in the ERP
+    They won't ship: refund them in the shop, entering their quantities
+    The customer already has them: accept the difference
+    ");
     shop.edit(&[(MUG, 1)]).await;
     assert_eq!(shop.close_books().await, "17.80");
 
@@ -125,7 +134,10 @@ async fn a_change_of_the_sale_is_an_issue_until_its_advice_is_followed(world: Wo
     shop.expect_agreement();
     shop.tenant.press("sale.order", "action_confirm");
     shop.ship(1).await;
-    shop.expect_issue("delivery_differs", "mark the order as paid");
+    assert_snapshot!(shop.choices_of_only_issue("delivery_differs"), @"
+    Yes: mark the order as paid in the shop
+    No: stop the delivery in the ERP until the customer has paid
+    ");
     shop.set_status("processing").await;
     shop.expect_agreement();
 }
@@ -136,7 +148,11 @@ async fn a_credit_note_of_staff_counts_for_the_refund(world: World) {
     shop.deliver(MUG).await;
     shop.tenant.reverse_document();
     shop.settle().await;
-    shop.expect_issue("net_sale_differs", "don't create a second credit note");
+    assert_snapshot!(shop.choices_of_only_issue("net_sale_differs"), @"
+    To correct the invoice: invoice the sales order again
+    The customer is owed the money: refund 17.80 EUR in the shop, but don't create a second credit note
+    The customer already has the money: record it here as returned outside the shop
+    ");
     shop.refund("17.80", &[(MUG, 1)]).await;
     shop.expect_agreement();
     assert_eq!(shop.tenant.documents(), "17.80 -17.80");
@@ -161,7 +177,7 @@ async fn a_credit_note_of_staff_counts_for_the_refund(world: World) {
         json!({"price_unit": 3}),
     )
     .await;
-    shop.expect_issue("net_sale_differs", "refunds by 3.00 EUR");
+    assert_snapshot!(shop.only_issue("net_sale_differs"), @"The order total after credits is 17.80 EUR in the shop and 14.80 EUR in the ERP. The credit notes in the ERP exceed the order's refunds by 3.00 EUR. Why?");
     shop.refund("5.00", &[]).await;
     shop.expect_agreement();
     assert_eq!(shop.tenant.documents(), "17.80 -3.00 -2.00");
@@ -169,7 +185,7 @@ async fn a_credit_note_of_staff_counts_for_the_refund(world: World) {
     // Our own credit note has no link to the sale.
     shop.tenant.press("account.move", "button_cancel");
     shop.settle().await;
-    shop.expect_issue("net_sale_differs", "2.00 EUR short of the refunds");
+    assert_snapshot!(shop.only_issue("net_sale_differs"), @"The order total after credits is 12.80 EUR in the shop and 14.80 EUR in the ERP. The credit notes are 2.00 EUR short of the refunds. Does the ERP have a credit note for that amount that isn't linked to the sales order?");
     shop.tenant.press("account.move", "button_draft");
     shop.settle().await;
     shop.expect_agreement();
@@ -180,10 +196,10 @@ async fn a_credit_note_of_staff_counts_for_the_refund(world: World) {
     assert_eq!(shop.close_books().await, "17.80 -12.90");
     shop.tenant.reverse_document();
     shop.settle().await;
-    shop.expect_issue("net_sale_differs", "Cancel the reversal");
+    assert_snapshot!(shop.only_issue("net_sale_differs"), @"The order total after credits is 4.90 EUR in the shop and 17.80 EUR in the ERP. Someone reversed a credit note in the ERP, but its refund still stands. Cancel the reversal, which the ERP lists as a draft invoice for 12.90 EUR.");
     shop.tenant.press("account.move", "action_post");
     shop.settle().await;
-    shop.expect_issue("net_sale_differs", "Create a credit note for 12.90 EUR");
+    assert_snapshot!(shop.only_issue("net_sale_differs"), @"The order total after credits is 4.90 EUR in the shop and 17.80 EUR in the ERP. Someone reversed a credit note in the ERP, but its refund still stands. Create a credit note for 12.90 EUR with the refund's tax, and enter the sales order number as its source document.");
     shop.tenant.reverse_document();
     assert_eq!(shop.close_books().await, "17.80 -12.90 12.90 -12.90");
 
@@ -196,10 +212,14 @@ async fn a_credit_note_of_staff_counts_for_the_refund(world: World) {
     shop.tenant.close_books();
     shop.take_back().await;
     shop.set_status("cancelled").await;
-    shop.expect_issue("cancel_rejected", "and reverse invoice INV/");
+    assert_snapshot!(shop.only_issue("cancel_rejected"), @"
+    sales order S00004 had already been shipped
+    The ERP does not cancel it.
+    The goods are back. Cancel {sales order} and reverse invoice INV/[number] in the ERP.
+    ");
     shop.tenant.press("sale.order", "action_cancel");
     shop.settle().await;
-    shop.expect_issue("net_sale_differs", "so reverse invoice INV/");
+    assert_snapshot!(shop.only_issue("net_sale_differs"), @"The order total after credits is 0.00 EUR in the shop and 17.80 EUR in the ERP. The order is cancelled, so reverse invoice INV/[number] in the ERP.");
     shop.tenant.reverse_document();
     assert_eq!(shop.close_books().await, "17.80 -17.80");
 
@@ -237,10 +257,7 @@ async fn a_return_is_credited_once_if_delivered_quantities_are_invoiced(world: W
     shop.deliver(JUG).await;
     shop.refund("20.00", &[(JUG, 1)]).await;
     shop.take_back().await;
-    shop.expect_issue(
-        "net_sale_differs",
-        "cancel the draft credit note for 20.00 EUR",
-    );
+    assert_snapshot!(shop.only_issue("net_sale_differs"), @"The order total after credits is 4.90 EUR in the shop and -15.10 EUR in the ERP. The returned goods were credited twice, once for the return and once for the refund. To correct that, cancel the draft credit note for 20.00 EUR in the ERP.");
     shop.tenant.press("account.move", "button_cancel");
     assert_eq!(shop.close_books().await, "24.90 -20.00");
 }
@@ -255,7 +272,7 @@ async fn a_booked_payment_is_compared_if_the_user_may_see_it(world: World) {
     shop.order["billing"]["company"] = json!("Ines KG");
     shop.order["billing"]["email"] = json!("office@ines.example");
     shop.save().await;
-    shop.expect_issue("payment_differs", "a different customer from the invoice");
+    assert_snapshot!(shop.only_issue("payment_differs"), @"Payment 1 (17.80 EUR) is booked to a different customer from the invoice. Ask your accountant to post a journal entry that moves this amount to the receivable account of the invoice's customer. The entry's reference must be the sales order number.");
     shop.tenant.press("account.payment", "action_draft");
     shop.tenant.press("account.payment", "action_cancel");
     let memo = shop.tenant.odoo.lines("memo", "account_payment").concat();
@@ -269,10 +286,7 @@ async fn a_booked_payment_is_compared_if_the_user_may_see_it(world: World) {
 
     shop.tenant.press("account.payment", "action_draft");
     shop.settle().await;
-    shop.expect_issue(
-        "payment_differs",
-        "17.80 EUR in the shop and 0.00 EUR in the ERP",
-    );
+    assert_snapshot!(shop.only_issue("payment_differs"), @"The net amount paid is 17.80 EUR in the shop and 0.00 EUR in the ERP. Why is 17.80 EUR missing from the ERP?");
     shop.tenant.press("account.payment", "action_post");
     shop.settle().await;
     shop.expect_agreement();
@@ -280,10 +294,7 @@ async fn a_booked_payment_is_compared_if_the_user_may_see_it(world: World) {
     shop.tenant.revoke_accounting_right();
     shop.tenant.reverse_document();
     shop.ship(1).await;
-    shop.expect_issue(
-        "net_sale_differs",
-        "17.80 EUR in the shop and 0.00 EUR in the ERP",
-    );
+    assert_snapshot!(shop.only_issue("net_sale_differs"), @"The order total after credits is 17.80 EUR in the shop and 0.00 EUR in the ERP. Someone reversed 17.80 EUR of the invoice in the ERP. Why?");
 }
 
 #[db_test(postgres)]
@@ -342,7 +353,10 @@ async fn a_refund_that_was_booked_by_hand_keeps_its_mug_from_shipping(world: Wor
     // The operator has forgotten the delivery, and then takes the mug off the sale.
     shop.buy(&[(MUG, 3)]).await;
     shop.book_refund_of_mug_by_hand().await;
-    shop.expect_issue("excess_delivery", "1 of 'MUG-01'");
+    assert_snapshot!(shop.only_issue("excess_delivery"), @"
+    1 of 'MUG-01'
+    The shop expects 2 of 'MUG-01', but the ERP delivers 3. The order total after credits is 30.70 EUR in the shop and 43.60 EUR in the ERP. Why is the customer getting the extra goods?
+    ");
     // Odoo 17 goes back to the list price when a quantity changes.
     shop.change_in_odoo(
         LINE,
@@ -369,12 +383,15 @@ async fn a_restore_that_loses_a_parcel_of_unordered_goods_is_reported(world: Wor
 
     // The warehouse ships two mugs, and after the restore it marks only one as shipped.
     shop.ship(2).await;
-    shop.expect_issue("excess_delivery", "1 of 'MUG-01'");
+    assert_snapshot!(shop.only_issue("excess_delivery"), @"
+    1 of 'MUG-01'
+    The shop expects 1 of 'MUG-01', but the ERP delivers 2. Why is the customer getting the extra goods?
+    ");
     shop.tenant.odoo.restore();
     shop.tenant.reconcile_with(&["--fix"]);
     shop.settle().await;
-    shop.expect_issue("shipment_missing", "2 of 'MUG-01'");
+    assert_snapshot!(shop.only_issue("shipment_missing"), @"2 of 'MUG-01'");
 
     shop.ship(1).await;
-    shop.expect_issue("shipment_missing", "1 of 'MUG-01'");
+    assert_snapshot!(shop.only_issue("shipment_missing"), @"1 of 'MUG-01'");
 }

@@ -10,6 +10,7 @@ use super::installation::Chart;
 use super::server::Odoo;
 use super::shop::{Article, BOOK, Shop};
 use super::tenant::Tenant;
+use super::wording::masked;
 use support::http::Caller;
 use support::world::{TENANT, World};
 
@@ -175,12 +176,16 @@ impl<'a> Shop<'a> {
         of_order
     }
 
-    /// Asserts that the texts of those issues have these parts.
-    async fn expect_advice(&self, parts: &[&str]) {
+    /// The texts of those issues, one on each line.
+    async fn advice(&self) -> String {
         let issues = self.listed_issues().await;
         let details = issues.iter().filter_map(|issue| issue["detail"].as_str());
-        let text = details.collect::<Vec<_>>().join(" ");
+        masked(&details.collect::<Vec<_>>().join("\n"))
+    }
 
+    /// Asserts that those texts have these parts, such as options or frozen wording.
+    async fn expect_advice(&self, parts: &[&str]) {
+        let text = self.advice().await;
         for part in parts {
             assert!(text.contains(part), "{part}: {text}");
         }

@@ -1,10 +1,12 @@
 //! Automatic invoices and payouts, and the period and accounts that they are booked in. A mug costs
 //! 11.90, and shipping 5.95.
 
+use insta::assert_snapshot;
 use order_service::commands::amend_order::AmendOrder;
 use order_service::commands::withdraw_refund::WithdrawShopRefund;
 use serde_json::{Value, json};
 
+use super::wording::lines_with;
 use crate::odoo::server::Odoo;
 use support::db_test;
 use support::world::{TENANT, World};
@@ -71,12 +73,7 @@ async fn a_shipped_order_is_invoiced_once_and_its_refunds_are_paid_out(world: Wo
         .await;
     firm.settle().await;
     firm.expect("-1.65 draft | 41.65, -1.65, -40.00", &["payment_differs"]);
-    assert!(
-        firm.failures()
-            .contains("The refund of 40.00 EUR was deleted in the shop"),
-        "{}",
-        firm.failures()
-    );
+    assert_snapshot!(firm.issue_text("payment_differs"), @"The refund of 40.00 EUR was deleted in the shop. If the customer didn't receive the money, reverse the journal entry of payment PBNK1/[number] in the ERP. If they did, enter the refund in the shop again without sending the money a second time.");
 }
 
 #[db_test(postgres)]
@@ -153,10 +150,7 @@ async fn a_second_charge_and_its_refund_leave_no_credit_note(world: World) {
 async fn a_paid_order_is_invoiced_and_follows_its_edits(world: World) {
     let firm = Firm::open(&world);
     let advice = firm.connect(&["--invoice", "paid", "--pay-out-refunds"]);
-    assert!(
-        advice.contains("'Ordered quantities'; orders with other products, such as BULK"),
-        "{advice}"
-    );
+    assert_snapshot!(lines_with(ON_DELIVERY, &advice), @"invoicing on payment needs the invoicing policy 'Ordered quantities'; orders with other products, such as BULK, are invoiced when they have shipped");
     firm.sell("late", ON_DELIVERY).await;
     firm.expect(" | 41.65", &[]);
     firm.ship("late", 3).await;
@@ -346,12 +340,8 @@ async fn unassigned_money_stops_a_payout_and_is_reported_beside_one(world: World
     firm.settle().await;
     firm.expect("41.65 matched, -5.00 open | 41.65", &["payout_stopped"]);
     let number = &odoo.lines("name", "account_move WHERE ref = 'Sorry'")[0];
-    assert!(
-        firm.failures()
-            .contains(&format!("may already be booked as {number}.")),
-        "{}",
-        firm.failures()
-    );
+    assert!(firm.failures().contains(number), "{}", firm.failures());
+    assert_snapshot!(firm.issue_text("payout_stopped"), @"The customer was refunded 5.00 EUR, which may already be booked as PBNK1/[number]. Is that entry for this refund?");
 
     firm.match_receivables("ref = 'Sorry' OR credit = 5");
     firm.refund(&order_id, "2", "2.00", 0).await;
@@ -444,12 +434,7 @@ async fn a_credit_note_that_staff_pay_after_its_payout_is_an_issue(world: World)
     firm.post_and_pay_credit_note();
     firm.settle().await;
     firm.expect("-5.00 matched | 41.65, -5.00", &["payment_differs"]);
-    assert!(
-        firm.failures()
-            .contains("The refund of 5.00 EUR was booked twice"),
-        "{}",
-        firm.failures()
-    );
+    assert_snapshot!(firm.issue_text("payment_differs"), @"The refund of 5.00 EUR was booked twice, as payment PBNK1/[number] and as payment PBNK1/[number]. Reverse the journal entry of payment PBNK1/[number] in the ERP.");
 
     firm.tenant.press("account.payment", "action_draft");
     firm.tenant.press("account.payment", "action_cancel");
@@ -616,10 +601,19 @@ async fn bookings_get_their_local_day_and_an_export_its_account(world: World) {
         ),
         2
     );
-    assert_eq!(
-        world.count("attempts WHERE detail LIKE '%locked period%'"),
-        2
-    );
+    let details = world.rows("SELECT detail FROM attempts WHERE detail <> '' ORDER BY 1");
+    let details: Vec<&str> = details
+        .iter()
+        .filter_map(|row| row["detail"].as_str())
+        .collect();
+    assert_snapshot!(details.join("\n"), @"
+    accepted by the ERP
+    accepted by the ERP
+    accepted by the ERP
+    accepted by the ERP
+    its date is in a locked period, so the ERP books it in an open one
+    its date is in a locked period, so the ERP books it in an open one
+    ");
 
     let rows = odoo.lines(
         "account_id, name",

@@ -1,6 +1,7 @@
 //! What happens to a sale after its export: holding, cancelling, reopening, amending, refunds
 //! before shipping, and every way in which a delivery ends.
 
+use insta::assert_snapshot;
 use order_service::commands::amend_order::AmendOrder;
 use order_service::commands::cancel_order::CancelOrder;
 use order_service::commands::reopen_order::ReopenOrder;
@@ -8,6 +9,7 @@ use order_service::commands::withdraw_refund::WithdrawShopRefund;
 use serde_json::{Value, json};
 
 use super::tenant::Tenant;
+use super::wording::masked;
 use support::db_test;
 use support::world::World;
 
@@ -149,10 +151,9 @@ async fn a_change_is_applied_until_goods_have_left(world: World) {
             "stock_picking",
         )
     };
-    let notes = |text: &str| {
-        tenant.odoo.database.count(&format!(
-            "mail_message WHERE model = 'sale.order' AND body LIKE '%{text}%'"
-        ))
+    let notes = |city: &str| {
+        let table = format!("mail_message WHERE model = 'sale.order' AND body LIKE '%{city}%'");
+        tenant.odoo.lines("body", &table)
     };
     let lines = [line("a", "RENAMED", 3), line("c", "MUG-01", 4)];
     let mut changed = order("1", &lines, "Mainz");
@@ -165,7 +166,7 @@ async fn a_change_is_applied_until_goods_have_left(world: World) {
     );
     assert_eq!(
         (
-            notes("The order was changed"),
+            notes("Mainz").len(),
             tenant
                 .odoo
                 .database
@@ -182,10 +183,8 @@ async fn a_change_is_applied_until_goods_have_left(world: World) {
         .await;
     tenant.proxy.lose_response_to("message_post");
     tenant.relay.drain(&world).await;
-    assert_eq!(
-        (city(), notes("Trier%not applied")),
-        (vec!["Mainz".to_owned(); 2], 1)
-    );
+    assert_eq!(city(), ["Mainz"; 2]);
+    assert_snapshot!(masked(&notes("Trier").join("\n")), @"<span>The order was changed: the shipping address (now 'Lovelace, Ring 1, Trier, DE', was 'Lovelace, Ring 1, Mainz, DE'); the customer's note (now '', was 'Back door').<br>This was not applied in full: all goods have already shipped to the old address; ask the carrier to redirect them.<br>Message: msg_[id]</span>");
     let issue = world.rows("SELECT params FROM issues WHERE code = 'change_rejected'");
     let params: Value =
         serde_json::from_str(issue[0]["params"].as_str().expect("text")).expect("JSON");

@@ -1,11 +1,13 @@
 //! Odoo as people have set it up: bundles, several companies, and prices with few decimals.
 
+use insta::assert_snapshot;
 use order_service::commands::amend_order::AmendOrder;
 use serde_json::{Value, json};
 
 use super::books::{TAXED, export, gateway, order};
 use super::server::Odoo;
 use super::tenant::{Tenant, connection};
+use super::wording::lines_with;
 use support::db_test;
 use support::relay::set;
 use support::world::World;
@@ -166,20 +168,19 @@ async fn a_bundle_ships_its_goods_once(world: World) {
         )
         .await;
     tenant.relay.drain(&world).await;
-    let rejected = |text: &str| {
-        world.count(&format!(
-            "attempts WHERE outcome = 'rejected' AND detail LIKE '%{text}%'"
-        ))
+    let rejections = || -> Vec<String> {
+        let rows = world.rows("SELECT detail FROM attempts WHERE outcome = 'rejected'");
+        let details = rows.iter().filter_map(|row| row["detail"].as_str());
+        let mut details: Vec<String> = details.map(str::to_owned).collect();
+        details.sort();
+        details
     };
-    assert_eq!(
-        [
-            "has 3 of%MUG-01%kit has 2",
-            "has 0 of%CUP%kit has 1",
-            "--box-sku UNDECLARED"
-        ]
-        .map(rejected),
-        [1; 3]
-    );
+    let of_exports = rejections();
+    assert_snapshot!(of_exports.join("\n"), @"
+    item 1: the ERP keeps stock of UNDECLARED; if that contains the bundle's parts, set --set-sku UNDECLARED, and if they are shipped in it, --box-sku UNDECLARED
+    item 1: the bundle has 0 of '[CUP] CUP', but the ERP's kit has 1; if the kit is wrong for every order, correct it or mark its packaging as not for sale; otherwise leave the kit alone and map the bundle to a service so that its parts are shipped as ordered
+    item 1: the bundle has 3 of '[MUG-01] MUG-01', but the ERP's kit has 2; if the kit is wrong for every order, correct it or mark its packaging as not for sale; otherwise leave the kit alone and map the bundle to a service so that its parts are shipped as ordered
+    ");
     assert_eq!(tenant.to_ship(), "");
 
     // Odoo cannot follow a change of one part.
@@ -199,19 +200,22 @@ async fn a_bundle_ships_its_goods_once(world: World) {
     edited["items"][1]["qty"] = json!(1);
     tenant.submit::<AmendOrder>(&stocked, &edited).await;
     tenant.relay.drain(&world).await;
-    for text in ["to remove it", "to repack it"] {
-        assert_eq!(
-            (
-                rejected(text) > 0,
-                tenant
-                    .odoo
-                    .database
-                    .count(&format!("stock_picking WHERE note LIKE '%{text}%'"))
-            ),
-            (true, 1),
-            "{text}"
-        );
-    }
+    let mut of_changes = rejections();
+    of_changes.retain(|detail| !of_exports.contains(detail));
+    of_changes.dedup();
+    assert_snapshot!(of_changes.join("\n"), @"
+    'CUP' is refunded, but ships as part of 'KIT'; ask the warehouse to remove it
+    the parts of 'STOCKED' have changed, but it ships pre-packed; ask the warehouse to repack it
+    ");
+    let mut warnings = tenant.odoo.lines(
+        "note",
+        "stock_picking WHERE note LIKE '%Check before shipping%'",
+    );
+    warnings.sort();
+    assert_snapshot!(warnings.join("\n"), @"
+    <p><strong>Check before shipping, the order in the shop differs: 'CUP' is refunded, but ships as part of 'KIT'; ask the warehouse to remove it.</strong></p>
+    <p><strong>Check before shipping, the order in the shop differs: the parts of 'STOCKED' have changed, but it ships pre-packed; ask the warehouse to repack it.</strong></p>
+    ");
     assert_eq!(
         world.count("outbox WHERE state = 'dead_letter' AND kind = 'refund.created'"),
         1
@@ -288,13 +292,9 @@ async fn another_company_lends_no_customer_product_or_tax() {
     );
 
     let gateway = gateway(&odoo, &json!({"matchEmail": "all"}));
-    let advice = gateway.choices().await.expect("Odoo responds").concat();
-    assert!(
-        advice.contains("has 2 companies")
-            && advice.contains("'My Company'")
-            && !advice.contains("Theirs"),
-        "{advice}"
-    );
+    let advice = gateway.choices().await.expect("Odoo responds").join("\n");
+    assert_snapshot!(lines_with("My Company", &advice), @"the API user has 2 companies; orders, taxes and stock are those of its default company, 'My Company': if that is the wrong one, change it in the user's settings");
+    assert!(!advice.contains("Theirs"), "{advice}");
     let order = order(TAXED, |order| {
         order["billing"]["email"] = json!("a@example.com");
     });
@@ -319,7 +319,7 @@ async fn check_warns_exactly_if_rounded_prices_miss_a_total() {
         .await
         .expect("Odoo responds")
         .concat()
-        .contains("set 'Product Price' to 6");
+        .contains("Product Price");
     let order = json!({"customerId": "c", "currency": "EUR", "pricesIncludeTax": true,
         "items": [{"sku": "MUG-01", "qty": 100, "unitPrice": "4.90", "taxes": [{"rate": 19}]}]});
     assert_eq!(export(&odoo, &*gateway, &order).await.is_err(), warns);

@@ -2,9 +2,11 @@
 //! invoices shipped orders, and pays refunds out. A mug costs 12.90, and shipping 4.90.
 
 use chrono::TimeDelta;
+use insta::assert_snapshot;
 use serde_json::{Value, json};
 
 use super::shop::{MUG, Shop};
+use super::wording::lines_with;
 use support::db_test;
 use support::world::World;
 
@@ -78,10 +80,7 @@ async fn a_chargeback_is_one_issue_on_the_order_of_its_customer(world: World) {
     shop.sell("disputes", 1, "card").await;
     shop.book_on_customer(json!({"payment_type": "outbound", "amount": 17.8, "memo": "Dispute"}));
     shop.settle().await;
-    shop.expect_issue(
-        "payment_differs",
-        "17.80 EUR in the shop and 0.00 EUR in the ERP",
-    );
+    assert_snapshot!(shop.only_issue("payment_differs"), @"The net amount paid is 17.80 EUR in the shop and 0.00 EUR in the ERP. The ERP's amount includes PBNK1/[number], a payment of 17.80 EUR to this customer that isn't linked to an order. What is that entry?");
     let disputed = format!("{} payment_differs", shop.order["id"]);
 
     // Another customer's refund of the same amount is paid out, and the earlier one stays right
@@ -118,10 +117,7 @@ async fn too_little_or_too_much_money_on_an_invoice_is_a_difference(world: World
         .odoo
         .staff("account.move.line/reconcile", &json!({"ids": items}));
     shop.settle().await;
-    shop.expect_issue(
-        "payment_differs",
-        "17.80 EUR in the shop and 15.00 EUR in the ERP",
-    );
+    assert_snapshot!(shop.only_issue("payment_differs"), @"The net amount paid is 17.80 EUR in the shop and 15.00 EUR in the ERP. The ERP has payment PBNK1/[number] (15.00 EUR). Why is 2.80 EUR missing from the ERP?");
 
     // The card statement is booked on the customer, beside our payment.
     shop.sell("pays-by-card", 1, "card").await;
@@ -134,7 +130,7 @@ async fn too_little_or_too_much_money_on_an_invoice_is_a_difference(world: World
     });
     shop.tenant.create("account.bank.statement.line", &line);
     shop.settle().await;
-    shop.expect_issue("payment_differs", "then match statement line");
+    assert_snapshot!(shop.only_issue("payment_differs"), @"The payment of 17.80 EUR was booked twice, as payment PBNK1/[number] and as statement line BNK1/[number]. Reverse the journal entry of payment PBNK1/[number] in the ERP, then match statement line BNK1/[number] with this order's invoice.");
 }
 
 #[db_test(postgres)]
@@ -147,9 +143,9 @@ async fn a_deleted_refund_is_one_issue_that_identifies_its_documents(world: Worl
 
     let odoo = &shop.tenant.odoo;
     let payout = odoo.lines("name", "account_payment WHERE payment_type = 'outbound'");
-    let remedy = format!("the journal entry of payment {}", payout.concat());
-    shop.expect_issue("net_sale_differs", "reverse credit note RINV/");
-    shop.expect_issue("net_sale_differs", &remedy);
+    let text = shop.only_issue("net_sale_differs");
+    assert!(shop.issue_details().contains(&payout.concat()), "{text}");
+    assert_snapshot!(text, @"The refund of 5.00 EUR was deleted in the shop. If the customer didn't receive the money, reverse credit note RINV/[number] and the journal entry of payment PBNK1/[number] in the ERP. If they did, enter the refund in the shop again without sending the money a second time.");
 }
 
 #[db_test(postgres)]
@@ -160,10 +156,7 @@ async fn a_journal_entry_moves_a_payment_to_the_company_that_gets_the_invoice(wo
     shop.order["billing"]["company"] = json!("Ines KG");
     shop.order["billing"]["email"] = json!("office@ines.example");
     shop.save().await;
-    shop.expect_issue(
-        "payment_differs",
-        "post a journal entry that moves this amount",
-    );
+    assert_snapshot!(shop.only_issue("payment_differs"), @"Payment 1 (17.80 EUR) is booked to a different customer from the invoice. Ask your accountant to post a journal entry that moves this amount to the receivable account of the invoice's customer. The entry's reference must be the sales order number.");
 
     let account = shop.tenant.receivable_account();
     let debit = json!({"account_id": account, "partner_id": buyer, "debit": 17.8});
@@ -196,7 +189,7 @@ async fn a_refund_is_paid_out_once_although_it_is_entered_again_on_either_side(w
     shop.delete_refund().await;
     shop.refund("30.00", &[]).await;
     assert_eq!(shop.named_money(), ["43.60", "-10.00"]);
-    shop.expect_issue("payout_stopped", "Book an outgoing payment of 20.00 EUR");
+    assert_snapshot!(shop.only_issue("payout_stopped"), @"The service can't match outgoing payment PBNK1/[number] to a refund, so it has stopped booking this order's payouts. Correct any payment that's wrong. Book an outgoing payment of 20.00 EUR to the customer in the journal it was paid from, with the memo 'S00001'.");
 
     let number = shop.tenant.odoo.lines("name", "sale_order").concat();
     let journal = shop.tenant.odoo.card_journal();
@@ -214,10 +207,7 @@ async fn a_refund_is_paid_out_once_although_it_is_entered_again_on_either_side(w
     let day = (shop.now() + TimeDelta::weeks(6)).date();
     shop.book_on_customer(json!({"payment_type": "outbound", "amount": 30, "date": day}));
     shop.settle().await;
-    shop.expect_issue(
-        "payment_differs",
-        "13.60 EUR in the shop and -16.40 EUR in the ERP",
-    );
+    assert_snapshot!(shop.only_issue("payment_differs"), @"The net amount paid is 13.60 EUR in the shop and -16.40 EUR in the ERP. The ERP's amount includes PBNK1/[number], a payment of 30.00 EUR to this customer that isn't linked to an order. What is that entry?");
 }
 
 #[db_test(postgres)]
@@ -240,14 +230,19 @@ async fn a_restored_odoo_gets_its_money_back_and_neither_ships_nor_invoices_agai
     assert_eq!(shop.named_money(), ["17.80", "17.80"]);
 
     // The first run resends the order and the refund, and the second the payment of that order.
-    for listed in ["The ERP has lost refund", "The ERP has lost payment"] {
+    let mut losses = Vec::new();
+    for sale in ["S00002", "S00003"] {
         let output = shop.tenant.reconcile_with(&["--fix"]);
-        assert!(
-            String::from_utf8_lossy(&output.stdout).contains(listed),
-            "{output:?}"
-        );
+        let line = lines_with(sale, &String::from_utf8_lossy(&output.stdout));
+        let text = line.rsplit('\t').next().unwrap_or_default();
+        losses.extend(text.split(". ").next().map(str::to_owned));
         shop.settle().await;
     }
+    assert_snapshot!(losses.join("\n"), @"
+    The ERP has lost refund 3 (5.00 EUR)
+    The ERP has lost payment 4 (30.70 EUR)
+    ");
+
     shop.tenant.reconcile_with(&["--fix"]);
     shop.settle().await;
 
@@ -268,7 +263,7 @@ async fn a_restored_odoo_gets_its_money_back_and_neither_ships_nor_invoices_agai
     let note = odoo
         .lines("note", &format!("stock_picking WHERE id = {delivery}"))
         .concat();
-    assert!(note.contains("do not ship those goods again"), "{note}");
+    assert_snapshot!(note, @"<p><strong>Check before shipping, the order in the shop differs: 1 of 'MUG-01' have already shipped, but the ERP shows only 0 as shipped; do not ship those goods again.</strong></p><span>Payment: card<br>Shipping: DHL Paket</span>");
 
     // The warehouse marks the goods as shipped. The invoice is still left to staff.
     shop.tenant.validate(delivery, 1, "JD1");

@@ -1,6 +1,7 @@
 //! What a shop's staff do to an order after the sale, from WooCommerce's webhooks to Odoo's books.
 //! A mug costs 12.90, a book 24.00, and shipping 4.90.
 
+use insta::assert_snapshot;
 use serde_json::json;
 
 use super::shop::{Article, BOOK, MUG, Shop};
@@ -33,10 +34,7 @@ async fn an_edit_and_its_refund_count_once(world: World) {
     shop.refund("24.00", &[]).await;
     shop.tenant.press("account.move", "action_post");
     shop.edit(&[(MUG, 1)]).await;
-    shop.expect_issue(
-        "net_sale_differs",
-        "17.80 EUR in the shop and -6.20 EUR in the ERP",
-    );
+    assert_snapshot!(shop.only_issue("net_sale_differs"), @"The order total after credits is 17.80 EUR in the shop and -6.20 EUR in the ERP. The credit notes are 24.00 EUR too high, so reverse credit note RINV/[number] in the ERP.");
     shop.tenant.reverse_document();
     shop.settle().await;
     shop.expect("sale 17.80 1", &[]);
@@ -150,13 +148,15 @@ async fn an_unrelated_change_does_not_bring_back_what_staff_have_removed(world: 
     shop.set_status("on-hold").await;
     shop.set_status("processing").await;
     assert_eq!(shop.tenant.sale(), "sale 17.80 1");
-    shop.expect_issue("short_delivery", "1 of 'BOOK'");
-    assert_eq!(
-        shop.tenant.odoo.database.count(
-            "stock_picking WHERE state <> 'cancel' AND note LIKE '%the sales order has 0 of%'"
-        ),
-        1
-    );
+    assert_snapshot!(shop.only_issue("short_delivery"), @"
+    1 of 'BOOK'
+    The shop expects 1 of 'BOOK', but the ERP delivers 0. The order total after credits is 41.80 EUR in the shop and 17.80 EUR in the ERP. What should happen to the missing goods?
+    ");
+    let notes = shop
+        .tenant
+        .odoo
+        .lines("note", "stock_picking WHERE state <> 'cancel'");
+    assert_snapshot!(notes.join("\n"), @"<p><strong>Check before shipping, the order in the shop differs: the sales order has 0 of 'BOOK', but the order has 1.</strong></p><span>Payment: stripe<br>Shipping: DHL Paket</span>");
     shop.edit(&[(MUG, 1)]).await;
     shop.refund("24.00", &[]).await;
     shop.expect("sale 17.80 1", &[]);
@@ -258,7 +258,7 @@ async fn a_change_reaches_what_has_not_left(world: World) {
     );
 
     // A line that Odoo cannot take does not keep the others back.
-    let warnings = "stock_picking WHERE note LIKE '%Check before shipping%unknown SKU%'";
+    let warnings = "stock_picking WHERE note LIKE '%Check before shipping, the order%'";
     shop.tenant.press("stock.picking", "do_print_picking");
     shop.edit(&[
         (MUG, 3),

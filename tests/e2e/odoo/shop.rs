@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use inbox::Inbox;
 use model::time::Timestamp;
 use order_service::connections::connection::{Connection, Destination};
+use order_service::issues::Params;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 use support::erp::{Request, http_response};
@@ -16,6 +17,7 @@ use support::woocommerce::{CHANNEL, SECRET, Woo, inbox, work};
 use support::world::{TENANT, World};
 
 use super::tenant::Tenant;
+use super::wording::{masked, stored_text};
 
 const ORDER: &str = include_str!("../../payloads/woocommerce/26_prices_with_tax.json");
 pub const KEY: (&str, &str) = ("ORDERS_SECRET_WOO_API", "ck_1:cs_2");
@@ -529,16 +531,27 @@ impl<'a> Shop<'a> {
         );
     }
 
-    /// Asserts that the order's only open issue has this code and this text.
+    /// Asserts that the order's only open issue has this code. Returns its [`stored_text`].
     #[track_caller]
-    pub fn expect_issue(&self, code: &str, text: &str) {
+    pub fn only_issue(&self, code: &str) -> String {
         let details = self.issue_details();
         assert_eq!(
             self.column("code", "issues WHERE state = 'open' AND"),
             [code],
             "{details}"
         );
-        assert!(details.contains(text), "{details}");
+        stored_text(&details)
+    }
+
+    /// Like [`Shop::only_issue`], but returns the issue's choices, one on each line.
+    #[track_caller]
+    pub fn choices_of_only_issue(&self, code: &str) -> String {
+        self.only_issue(code);
+
+        let params: Params = serde_json::from_str(&self.issue_details()).expect("it was just read");
+        let choices = params.choices.iter();
+        let lines = choices.map(|choice| format!("{}: {}", choice.answer, choice.step));
+        masked(&lines.collect::<Vec<_>>().join("\n"))
     }
 
     /// Asserts that the order agrees with its sale, and has no open issue.

@@ -1,5 +1,6 @@
 //! An invoice names only its buyer.
 
+use insta::assert_snapshot;
 use serde_json::json;
 
 use crate::odoo::shop::{MUG, Shop};
@@ -164,8 +165,7 @@ async fn an_invoice_for_somebody_else_stays_a_draft(world: World) {
     );
     shop.ship(1).await;
     shop.expect_books("17.80 draft 8400/19% | ", &["invoicing_incomplete"]);
-    shop.expect_advice(&["addressed to Otto Fremd", "Change the draft's customer"])
-        .await;
+    assert_snapshot!(shop.advice().await, @"The invoice is still a draft: it's addressed to Otto Fremd, who isn't the buyer on the order. Change the draft's customer in the ERP. If the address is correct, post the draft yourself. Its sales order in the ERP is S00001.");
 
     shop.write_document(&json!({"partner_id": buyer}));
     shop.settle().await;

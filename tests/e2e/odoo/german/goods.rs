@@ -1,5 +1,6 @@
 //! Where a refund or a return can mean several things, the service asks which.
 
+use insta::assert_snapshot;
 use serde_json::json;
 
 use crate::odoo::shop::{MUG, Shop};
@@ -72,11 +73,7 @@ async fn an_exchange_for_other_goods_needs_no_refund(world: World) {
     tenant.create("sale.order.line", &line);
     shop.ship(1).await;
     shop.expect_books(BOOKS, &["goods_returned"]);
-    shop.expect_advice(&[
-        "What should the customer get",
-        "Other goods in exchange: don't issue a refund, but add the other goods",
-    ])
-    .await;
+    assert_snapshot!(shop.advice().await, @"The ERP has received return WH/IN/00001, but those goods haven't been refunded or replaced. Its sales order in the ERP is S00001. What should the customer get for those goods? The money: refund those goods in the shop, including their quantities. The same goods again: ship them from the ERP, on the same sales order line. Other goods in exchange: don't issue a refund, but add the other goods to the sales order as a free line and then accept the difference.");
 
     shop.resolve(&json!({"outcome": "accept", "reason": "Exchanged for a larger one."}))
         .await;

@@ -1,5 +1,6 @@
 //! The shop's status does not prove that money has moved, so the service asks before it books any.
 
+use insta::assert_snapshot;
 use order_service::commands::record_money::RecordMoney;
 use serde_json::json;
 
@@ -90,7 +91,7 @@ async fn a_transfer_that_never_came_leaves_an_unpaid_order_that_can_still_be_pai
     shop.buy_unpaid(&[(MUG, 1)]).await;
     shop.set_status("processing").await;
     shop.set_status("on-hold").await;
-    shop.expect_advice(&["No, the money never arrived"]).await;
+    assert_snapshot!(shop.advice().await, @"The order can't ship: it is paid, but on hold or marked as refunded in the shop. Its sales order in the ERP is S00001. The goods are being held in the warehouse. Has the customer taken the money back? Yes: record the reversal here and don't issue a refund. No, the money never arrived: withdraw the payment here, which makes the order unpaid again. No, and the order should be delivered: resume the order in the shop. No, and it shouldn't be delivered: cancel the order.");
 
     let answer = json!({"direction": "never_came", "amount": "17.80", "netPaid": "17.80"});
     submit::<RecordMoney>(&world, &shop.order_id(), &answer).await;
@@ -114,8 +115,7 @@ async fn a_dispute_after_shipping_offers_the_reversal_and_books_nothing(world: W
     shop.buy_and_ship(MUG, 1).await;
     shop.set_status("on-hold").await;
     shop.expect_books(&format!("{INVOICED} | 17.80"), &["payment_in_doubt"]);
-    shop.expect_advice(&["record the reversal here and don't issue a refund"])
-        .await;
+    assert_snapshot!(shop.advice().await, @"The order was paid and has shipped, but the shop has put it on hold, which can mean that the payment is disputed. Its sales order in the ERP is S00001. Has the customer taken the money back? Yes: record the reversal here and don't issue a refund. No, the money never arrived: withdraw the payment here, which makes the order unpaid again. No, you still have the money: lift the hold in the shop.");
 
     shop.record_chargeback().await;
     shop.expect_books(&format!("{INVOICED} | 17.80"), &["payment_reversed"]);
@@ -133,8 +133,7 @@ async fn a_dispute_after_shipping_offers_the_reversal_and_books_nothing(world: W
     shop.buy_and_ship(MUG, 1).await;
     shop.set_status("failed").await;
     shop.expect_books(&format!("{INVOICED} | 17.80"), &["payment_failed"]);
-    shop.expect_advice(&["record the reversal here and don't issue a refund"])
-        .await;
+    assert_snapshot!(shop.advice().await, @"The payment has failed in the shop. Its sales order in the ERP is S00002. The order is recorded as paid. Has the customer taken the money back? Yes: record the reversal here and don't issue a refund. No, you still have the money: correct the order's status in the shop.");
 
     shop.record_chargeback().await;
     shop.book_outgoing("17.80").await;

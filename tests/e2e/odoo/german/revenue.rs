@@ -1,10 +1,12 @@
 //! No revenue is posted on the account of another tax rate, and a credit note reverses the accounts
 //! and taxes of its invoice.
 
+use insta::assert_snapshot;
 use serde_json::json;
 
 use super::TAX_7;
 use crate::odoo::shop::{Article, BOOK, MUG, SHIPPING, Shop};
+use crate::odoo::wording::lines_with;
 use support::db_test;
 use support::world::World;
 
@@ -23,28 +25,20 @@ async fn shipping_waits_for_a_product_of_its_rate_and_a_credit_note_follows_its_
 ) {
     let mut shop = Shop::with_german_books(&world);
     let warning = shop.connect(&[]);
-    assert!(
-        warning.contains(
-            "revenue at 7 % would be booked to the account for a different tax: SHIPPING"
-        ),
-        "{warning}"
-    );
+    assert_snapshot!(lines_with("warning:", &warning), @"warning: revenue at 7 % would be booked to the account for a different tax: SHIPPING on 'Revenue, 19 % VAT'; create a service with the tax and the income account of 7 %, and run 'erp change' with --shipping-sku 7=CODE");
 
     // Two orders wait for the same setting, and have one issue.
     shop.sell_book().await;
     let first = shop.number();
     shop.sell_book().await;
     shop.expect_books("28.90 draft 8300/7%+8400/7% | 28.90", &["setting_missing"]);
-    shop.expect_advice(&["'SHIPPING' at 7 %", "--shipping-sku 7=CODE"])
+    shop.expect_advice(&["'SHIPPING'", "--shipping-sku 7=CODE"])
         .await;
 
     shop.tenant
         .create_taxed_product("SHIPPING-7", "service", TAX_7);
     let warning = shop.connect(&["--shipping-sku", "7=SHIPPING-7"]);
-    assert!(
-        !warning.contains("account for a different tax"),
-        "{warning}"
-    );
+    assert_eq!(lines_with("warning:", &warning), "");
     shop.settle().await;
     shop.expect_books("28.90 8300/7% | 28.90", &[]);
     shop.turn_to(&first);
@@ -101,11 +95,8 @@ async fn goods_on_the_account_of_another_rate_wait_until_that_is_mended_or_accep
 
     shop.buy_and_ship(TEA, 1).await;
     shop.expect_books("15.60 draft 8400/19%+8400/7% | 15.60", &["setting_missing"]);
-    shop.expect_advice(&[
-        "'TEA' at 7 %",
-        "give the product 'TEA' the tax and the income account of 7 %, if",
-    ])
-    .await;
+    shop.expect_advice(&["give the product 'TEA' the tax and the income account of 7 %, if"])
+        .await;
 
     // Odoo reports no change of a product, so the operator chooses *Check again*.
     let account = shop.tenant.odoo.installed("account.1_account_8300");

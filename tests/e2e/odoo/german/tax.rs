@@ -1,5 +1,6 @@
 //! An invoice or a credit note is posted only with the shop's tax, and with a reason if it has none.
 
+use insta::assert_snapshot;
 use serde_json::{Value, json};
 
 use super::{TAX_7, TAX_19, TAX_EU, TAX_EXPORT, VAT_FIELD};
@@ -45,16 +46,12 @@ async fn a_refund_of_only_the_tax_posts_nothing_and_its_advice_leads_to_right_bo
         "133.90 8400/19%, -21.38 draft 8400/19% | 133.90, -21.38",
         &["tax_differs"],
     );
-    shop.expect_advice(&[
-        "cancel the refund's draft credit note",
-        "112.52 EUR with no tax",
-    ])
-    .await;
+    assert_snapshot!(shop.advice().await, @"The shop reports that a refund of 21.38 EUR includes 21.38 EUR of tax at 19 %, but its lines imply 3.41 EUR of tax at 19 %. Its sales order in the ERP is S00001. The tax at 19 % is 0.00 EUR in the shop and 17.97 EUR in the ERP. Is the shop's tax right? Yes: cancel the refund's draft credit note, then reverse the invoice in full and reissue it with the correct taxes, so that invoices less credit notes come to 112.52 EUR with no tax. No: accept the difference and post the credit note yourself.");
 
     shop.press_on_document("button_cancel");
     shop.settle().await;
     shop.expect_books("133.90 8400/19% | 133.90, -21.38", &["tax_differs"]);
-    shop.expect_advice(&["reverse the invoice in full"]).await;
+    assert_snapshot!(shop.advice().await, @"The order total after credits is 112.52 EUR in the shop and 133.90 EUR in the ERP. Its sales order in the ERP is S00001. The shop reports that a refund of 21.38 EUR includes 21.38 EUR of tax at 19 %, but its lines imply 3.41 EUR of tax at 19 %. The tax at 19 % is 0.00 EUR in the shop and 21.38 EUR in the ERP. Is the shop's tax right? Yes: reverse the invoice in full and reissue it with the correct taxes, so that invoices less credit notes come to 112.52 EUR with no tax. No: accept the difference.");
 
     let odoo = &shop.tenant.odoo;
     let reversal = json!({
@@ -69,8 +66,7 @@ async fn a_refund_of_only_the_tax_posts_nothing_and_its_advice_leads_to_right_bo
         "133.90 8400/19%, -133.90 8400/19%, 133.90 draft 8400/19% | 133.90, -21.38",
         &["tax_differs"],
     );
-    shop.expect_advice(&["correct the taxes on the draft invoice"])
-        .await;
+    assert_snapshot!(shop.advice().await, @"The order total after credits is 112.52 EUR in the shop and 133.90 EUR in the ERP. Its sales order in the ERP is S00001. The shop reports that a refund of 21.38 EUR includes 21.38 EUR of tax at 19 %, but its lines imply 3.41 EUR of tax at 19 %. The tax at 19 % is 0.00 EUR in the shop and 21.38 EUR in the ERP. Is the shop's tax right? Yes: correct the taxes on the draft invoice, so that invoices less credit notes come to 112.52 EUR with no tax. No: accept the difference.");
 
     // The new invoice has the prices without tax, as a supply to a business in the EU.
     let account = odoo.installed("account.1_account_8125");
@@ -97,11 +93,7 @@ async fn an_invoice_with_the_right_total_and_another_tax_stays_a_draft(world: Wo
     shop.change_sold_mug(&json!({"tax_ids": [[6, 0, [shop.tenant.odoo.installed(TAX_7)]]]}));
     shop.ship(2).await;
     shop.expect_books("30.70 draft 8400/19%+8400/7% | 30.70", &["tax_differs"]);
-    shop.expect_advice(&[
-        "19 % is 4.90 EUR in the shop and 0.78 EUR",
-        "correct the taxes on the draft invoice",
-    ])
-    .await;
+    assert_snapshot!(shop.advice().await, @"The tax at 7 % is 0.00 EUR in the shop and 1.69 EUR in the ERP. Its sales order in the ERP is S00001. The tax at 19 % is 4.90 EUR in the shop and 0.78 EUR in the ERP. Is the shop's tax right? Yes: correct the taxes on the draft invoice, so that invoices less credit notes come to 30.70 EUR with 4.90 EUR of tax at 19 %. No: accept the difference.");
 
     shop.set_tax_of_rows(TAX_19);
     shop.settle().await;
@@ -151,8 +143,10 @@ async fn a_tax_free_invoice_is_posted_once_its_reason_is_known(world: World) {
         "17.80 draft 8400/untaxed | 17.80",
         &["checkout_field_unread", "invoicing_incomplete"],
     );
-    shop.expect_advice(&["ships to PT tax-free but has no VAT number"])
-        .await;
+    assert_snapshot!(shop.advice().await, @r#"
+    The invoice is still a draft: the order ships to PT tax-free but has no VAT number. In the ERP, enter the buyer's VAT number and set the draft's lines to the tax for that type of supply. The service then posts the draft to that tax's revenue account. Its sales order in the ERP is S00003.
+    The ERP doesn't receive the checkout field '_billing_eu_vat', which looks like a tax number. If that's what the field contains, ask your administrator to add it to the shop's settings. Until then, enter it in the ERP by hand for this and all later orders, which won't raise this issue again. Then choose Done. To read it, run `order-service shop change --tenant acme --channel 'woocommerce/sk' --setting 'vatNumber=["_billing_eu_vat"]'`. This replaces the setting's list, so also include the keys that 'shop show' lists for it. 'shop check' lists all unused fields.
+    "#);
 
     shop.tenant.change(
         "res.partner",

@@ -84,7 +84,11 @@ impl Shop<'_> {
         let options: Vec<&str> = usual.split(' ').chain(more.iter().copied()).collect();
 
         let printed = self.tenant.connect(&options);
-        assert!(printed.ends_with("the key may write orders\n"), "{printed}");
+
+        // Any advice would follow the line that describes the server.
+        let last_line = printed.lines().last().unwrap_or_default();
+        let version = format!("Odoo {}", Odoo::version());
+        assert!(last_line.contains(&version), "{printed}");
     }
 
     /// A consumer in a country buys goods with free shipping, and the warehouse ships them.

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use crate::odoo::server::Odoo;
 use crate::odoo::tenant::Tenant;
+use crate::odoo::wording::stored_text;
 use support::world::World;
 
 /// A product for each invoicing policy.
@@ -206,6 +207,14 @@ impl<'a> Firm<'a> {
             "{}",
             self.failures()
         );
+    }
+
+    /// The [`stored_text`] of the newest open issue with this code.
+    pub fn issue_text(&self, code: &str) -> String {
+        let issues = self.world.rows(&format!(
+            "SELECT params FROM issues WHERE state = 'open' AND code = '{code}' ORDER BY created_at DESC"
+        ));
+        stored_text(issues[0]["params"].as_str().expect("text"))
     }
 
     /// What has gone wrong, for the message of an assertion.

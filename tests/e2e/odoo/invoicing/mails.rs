@@ -4,12 +4,14 @@
 use std::process::Command;
 
 use fastrand::Rng;
+use insta::assert_snapshot;
 use order_service::config::Config;
 use serde_json::{Value, json};
 
 use super::fixture::{Firm, ON_ORDER, order};
 use crate::odoo::server::call_of;
 use crate::odoo::tenant::secrets;
+use crate::odoo::wording::lines_with;
 use support::db_test;
 use support::lossy_proxy::NetworkFault;
 use support::ports::UNREACHABLE;
@@ -125,9 +127,9 @@ async fn no_mail_asks_for_money_that_is_paid_or_that_the_carrier_collects(world:
 
     let options = ["--invoice", "shipped", "--send-invoices"];
     let printed = firm.connect(&options);
-    assert!(printed.contains("ERP: bacs, cheque, cod;"), "{printed}");
+    assert_snapshot!(lines_with("bacs", &printed), @"invoices for these payment methods wait until you book the payment in the ERP: bacs, cheque, cod; to send them sooner, give a method a --journal (ask your accountant first), or list it under --on-account if its customers pay after they receive the invoice");
     let printed = firm.connect(&[&options[..], &["--on-account", "cheque"]].concat());
-    assert!(printed.contains("ERP: bacs, cod;"), "{printed}");
+    assert_snapshot!(lines_with("bacs", &printed), @"invoices for these payment methods wait until you book the payment in the ERP: bacs, cod; to send them sooner, give a method a --journal (ask your accountant first), or list it under --on-account if its customers pay after they receive the invoice");
     firm.settle().await;
     assert_eq!(requests(&mail_server)[2..], ["cheque is asked to pay"]);
 
