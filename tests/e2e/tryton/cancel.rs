@@ -1,6 +1,7 @@
 //! Cancelling before the export, while the sale is unconfirmed, and after its confirmation.
 
 use connector::erp::Target;
+use insta::assert_snapshot;
 use order_service::commands::reopen_order::ReopenOrder;
 use serde_json::{Value, json};
 use support::db_test;
@@ -157,7 +158,7 @@ async fn confirmed_sale_cannot_be_cancelled(world: World) {
     let why = late["erp"]["attempts"][0]["detail"]
         .as_str()
         .expect("an attempt says why");
-    assert!(why.contains("is processing in the ERP"), "{why}");
+    assert_snapshot!(why, @"the sale 1 is processing in the ERP");
     assert_eq!(
         (states(&tryton), status(&shop, &order_id).await),
         (vec![json!("processing")], json!("confirmed"))

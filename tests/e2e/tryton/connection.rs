@@ -1,10 +1,12 @@
 //! Configuring and checking the connection, and recovering from an invalid API key.
 
 use connector::erp::Target;
+use insta::assert_snapshot;
 use serde_json::json;
 use support::db_test;
 use support::process;
 use support::relay::{make_due, operation, outcomes};
+use support::snapshot::masked;
 use support::world::World;
 
 use super::server::Tryton;
@@ -137,7 +139,8 @@ async fn cli_sets_and_checks_a_connection(world: World) {
     let (done, said) = set("4711");
     assert!(done, "{said}");
     let (done, said) = check(&settings);
-    assert!(!done && said.contains("no web shop 4711"), "{said}");
+    assert!(!done, "{said}");
+    assert_snapshot!(masked(said), @"order-service: there is no web shop 4711; the API user sees 1 'order-service'");
     set(&id);
     tryton.kill();
     let (done, said) = check(&settings);

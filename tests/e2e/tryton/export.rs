@@ -2,6 +2,7 @@
 //! reason.
 
 use connector::erp::Target;
+use insta::assert_snapshot;
 use serde_json::{Value, json};
 use support::db_test;
 use support::lossy_proxy::LossyProxy;
@@ -152,10 +153,7 @@ async fn unknown_sku_is_rejected_without_side_effects(world: World) {
     unknown["items"][0]["sku"] = json!("NO-SUCH");
     let parties = tryton.count("party_party");
     let said = is_rejected(&world, &tryton, &relay, &unknown).await;
-    assert!(
-        said.contains("item 1") && said.contains("unknown SKU NO-SUCH"),
-        "{said}"
-    );
+    assert_snapshot!(said, @"item 1: unknown SKU NO-SUCH: the ERP has no product with this code");
     assert_eq!(
         (tryton.count("sale_sale"), tryton.count("party_party")),
         (0, parties)

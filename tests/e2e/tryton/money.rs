@@ -2,6 +2,7 @@
 //! posted credit notes its refunds, to the cent.
 
 use connector::erp::Target;
+use connector::erp::payment::possible_duplicate;
 use order_service::connections::connection::Connection;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
@@ -159,7 +160,12 @@ async fn payment_is_booked_once_and_settles_the_invoice(world: World) {
     for reference in ["held", "captured"] {
         pay(&order_id, "card", reference).await;
     }
-    let uncertain = world.count("attempts WHERE detail LIKE '%predates the database restore%'");
+    let duplicate = possible_duplicate().to_string();
+    let details = world.rows("SELECT detail FROM attempts");
+    let uncertain = details
+        .iter()
+        .filter(|row| row["detail"] == duplicate)
+        .count();
     assert_eq!(
         (tryton.count("account_payment"), uncertain),
         (3, 1),

@@ -1,6 +1,7 @@
 //! Polling Tryton for shipments, late tracking numbers and cancelled sales.
 
 use connector::erp::Target;
+use insta::assert_snapshot;
 use serde_json::{Value, json};
 use support::db_test;
 use support::relay::poll_erps;
@@ -103,11 +104,8 @@ async fn missing_permission_is_reported_and_blocks_no_order(world: World) {
     tryton.resume();
     create(&shop(&world, &tryton, Target::Confirmed), &order("1")).await;
     poll_erps(&world, &config(&world, tryton.bearer(), &[])).await;
-    let fault = column(&world, "poll_error", "connections")[0].to_string();
-    assert!(
-        fault.contains("may not read stock.package; add the group Stock"),
-        "{fault}"
-    );
+    let faults = column(&world, "poll_error", "connections");
+    assert_snapshot!(faults[0].as_str().expect("the poll fails"), @"Cannot fetch shipments and cancellations from the ERP: the API user may not read stock.package; add the group Stock to it");
     relay(&world, &tryton, &[]).step().await;
     assert_eq!(column(&world, "status", "orders"), ["confirmed"]);
 }

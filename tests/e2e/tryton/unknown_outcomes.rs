@@ -143,9 +143,8 @@ async fn interrupted_processing_resumes_or_needs_attention(world: World) {
         tryton.execute("DROP TRIGGER stop_here");
         relay.drain(&world).await;
         let done = operation(&shop, &operation_id).await;
-        let asks = done["erp"]["attempts"]
-            .to_string()
-            .contains("press Process");
+        // `Process` is the name of Tryton's button.
+        let asks = done["erp"]["attempts"].to_string().contains("Process");
         let seen = (
             done["status"].as_str(),
             asks,
