@@ -24,7 +24,7 @@ example: ## serve examples/minimal, with Swagger UI on http://127.0.0.1:8100/doc
 	@sh tests/tools/need-openssl.sh
 	$(CARGO) run --locked --bin minimal -- 127.0.0.1:8100 '$(or $(DATABASE),$(TARGET)/minimal.db)'
 
-test: ## run the tests and a short chaos run (installs Python 3, PostgreSQL; MATRIX=1: the full run, as in CI, with PgBouncer, pgloader, nginx)
+test: ## run the tests and a short chaos run (as root, installs Python 3 and PostgreSQL; MATRIX=1: the full run, as in CI, with PgBouncer, pgloader, nginx)
 	@sh tests/tools/need-openssl.sh
 	@sh tests/tools/need-python.sh
 ifeq ($(MATRIX),1)
