@@ -334,14 +334,17 @@ fn the_advice_follows_the_documents() {
 
 #[test]
 fn no_advice_undoes_a_statement_line() {
+    let mut checked = 0;
     for issue in computed_issues() {
         let about_money = issue.code == IssueCode::PaymentDiffers;
         for Choice { step, .. } in issue.offered_choices() {
             let undoes_entry = step.contains("cancel ") || step.contains("reverse ");
             let keeps_lines = step.contains("keep every statement line");
             assert!(!about_money || !undoes_entry || keeps_lines, "{step}");
+            checked += usize::from(about_money && undoes_entry);
         }
     }
+    assert_ne!(checked, 0, "the advice was reworded; update these phrases");
 }
 
 #[test]
@@ -539,14 +542,17 @@ fn an_issue_says_in_one_sentence_what_is_wrong_and_then_what_to_do() {
 
 #[test]
 fn no_advice_books_money_that_has_not_moved() {
+    let mut checked = 0;
     for issue in computed_issues() {
         for choice in issue.offered_choices() {
             let books_money = choice.step.contains(" payment whose memo");
             let has_money_moved =
                 choice.answer.ends_with("isn't booked") || choice.step.contains("return the money");
             assert!(!books_money || has_money_moved, "{choice:?}");
+            checked += usize::from(books_money);
         }
     }
+    assert_ne!(checked, 0, "the advice was reworded; update these phrases");
 }
 
 #[test]
