@@ -3,9 +3,11 @@
 import http.client
 import json
 import random
+import select
 import uuid
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from datetime import date, timedelta
 from typing import Any
 
 from fixtures import Service, until
@@ -13,10 +15,13 @@ from fixtures import Service, until
 Json = dict[str, Any]
 
 THREADS = 8
+TODAY = date.today()
 # What is copied, in an order that satisfies the foreign keys, and the columns that a copy needs its own values of.
 TABLES = ["orders", "order_lines", "order_names", "order_checks", "payments", "refunds", "shipments", "issues"]
-TABLES += ["claims", "operations", "outbox", "attempts", "stock"]
+TABLES += ["claims", "operations", "outbox", "attempts", "stock", "reservations", "reservation_lines"]
+TABLES += ["statement_orders"]
 IDS = {"order_id", "operation_id", "message_id", "payment_id", "refund_id", "shipment_id", "issue_id"}
+IDS |= {"reservation_id"}
 NAMES = {"idempotency_key", "external_order_id", "reference", "customer_id"}
 
 FIRST_NAMES = ["Anna", "Ben", "Chloé", "Dávid", "Emma", "Finn", "Greta", "Hugo", "Iva", "Jürgen", "Kaja", "Luca"]
@@ -27,6 +32,10 @@ METHODS = ["card"] * 6 + ["paypal"] * 3 + ["bacs"]
 STAFF = ["ship"] * 90 + [None] * 7 + ["cancel"] * 2 + ["overcharge"]
 
 
+class Failed(Exception):
+    """A request or a command didn't succeed."""
+
+
 class Client:
     """One connection to the API."""
 
@@ -34,17 +43,26 @@ class Client:
         self.address, self.key = service.address, service.key
         self.connection = http.client.HTTPConnection(self.address, timeout=600)
 
-    def send(self, method: str, path: str, body: Json | None = None, headers: dict[str, str] | None = None) -> Any:
-        """Returns the JSON of a successful response, or else its bytes. A failure ends the run."""
+    def send(
+        self, method: str, path: str, body: Json | str | None = None, headers: dict[str, str] | None = None
+    ) -> Any:
+        """Returns the JSON of a successful response, or else its bytes. A body that is text is a form."""
         headers = {"Authorization": f"Bearer {self.key}"} | (headers or {})
-        if method != "GET":
+        if isinstance(body, str):
+            headers["Content-Type"] = "application/x-www-form-urlencoded"
+        elif body is not None:
             headers |= {"Content-Type": "application/json", "Idempotency-Key": str(uuid.uuid4())}
-        self.connection.request(method, path, None if body is None else json.dumps(body), headers)
+            body = json.dumps(body)
+
+        # The service closes an idle connection, and then it's readable.
+        if self.connection.sock and select.select([self.connection.sock], [], [], 0)[0]:
+            self.connection.close()
+        self.connection.request(method, path, body, headers)
 
         response = self.connection.getresponse()
         content = response.read()
         if response.status >= 400:
-            raise SystemExit(f"{method} {path} returned {response.status}: {content[:1500]!r}")
+            raise Failed(f"{method} {path} returned {response.status}: {content[:300]!r}")
         return json.loads(content) if "json" in response.getheader("Content-Type", "") else content
 
 
@@ -82,6 +100,9 @@ def place(service: Service, numbers: range) -> None:
         body = order(number, dice.choice(STAFF))
         money = {"orderId": client.send("POST", "/v1/orders", body)["orderId"], "currency": "EUR"}
 
+        reservation = client.send("POST", "/v1/reservations", {"items": [{"sku": "BOX", "qty": 1}]})
+        client.send("POST", f"/v1/reservations/{reservation['reservationId']}/release", {})
+
         if dice.random() < 0.9:
             payment = {"amount": body["totals"]["gross"], "method": dice.choice(METHODS), "reference": f"pi_{number}"}
             client.send("POST", "/v1/payments", money | payment)
@@ -97,13 +118,19 @@ class Year:
     def __init__(self, service: Service, sql: Callable[[str], str], is_sqlite: bool, originals: int) -> None:
         self.sql, self.is_sqlite, self.originals = sql, is_sqlite, originals
         self.copies = 0
+        # An earlier release lacks some.
+        self.tables = [table for table in TABLES if self.columns(table)]
 
+        Client(service).send("PUT", "/v1/stock/BOX", {"onHand": originals})
         with ThreadPoolExecutor(THREADS) as threads:
             shares = [range(1 + offset, originals + 1, THREADS) for offset in range(THREADS)]
             list(threads.map(lambda numbers: place(service, numbers), shares))
         self.come_to_rest()
+        if "statement_orders" in self.tables:
+            cookie = service.sign_in()
+            until("the statement is ready", lambda: "In the shop" in service.page("/desk/statement", cookie))
 
-        for table in TABLES:
+        for table in self.tables:
             sql(f"CREATE TABLE original_{table} AS SELECT * FROM {table}")
         sql("CREATE TABLE common_names AS SELECT name FROM order_names GROUP BY name HAVING count(*) > 1")
 
@@ -122,12 +149,13 @@ class Year:
         self.come_to_rest()
         numbers = range(self.copies + 1, orders // self.originals)
         self.copies += len(numbers)
-        copies = ", ".join(f"('{number:04x}', {8 + number * 7919 % 357})" for number in numbers)
+        ages = {number: 8 + number * 7919 % 357 for number in numbers}
+        copies = ", ".join(f"('{number:04x}', {age}, '{TODAY - timedelta(age)}')" for number, age in ages.items())
 
-        for table in TABLES:
+        for table in self.tables:
             values = ", ".join(self.copied(table, *column.split("|")) for column in self.columns(table))
             self.sql(
-                f"WITH copies (tag, days) AS (VALUES {copies})"
+                f"WITH copies (tag, days, day) AS (VALUES {copies})"
                 f" INSERT INTO {table} SELECT {values} FROM copies CROSS JOIN original_{table}"
             )
         if not self.is_sqlite:
@@ -153,6 +181,8 @@ class Year:
             return f"substr({column}, 1, length({column}) - 32) || tag || substr({column}, length({column}) - 27)"
         if column in NAMES or table == "stock" and column == "sku":
             return f"{column} || '-' || tag"
+        if table == "statement_orders" and column in ("shop", "erp"):
+            return f"replace({column}, '{TODAY}', day)"
         if table == "order_names" and column == "name":
             return "CASE WHEN name IN (SELECT name FROM common_names) THEN name ELSE tag || name END"
         return f'"{column}"'

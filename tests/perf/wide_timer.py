@@ -1,0 +1,71 @@
+"""The stopwatch of `make bench-wide`."""
+
+import re
+import time
+from collections import defaultdict
+from collections.abc import Callable
+from datetime import date, timedelta
+from functools import partial
+from itertools import count
+from statistics import median
+from typing import Any
+
+import wide_data
+from fixtures import Service
+from wide_data import Client, Failed, Json
+
+REPEATS = 5
+# Numbers that the generated orders don't have.
+NUMBERS = count(1_000_000_000)
+
+
+def days_ago(days: int) -> str:
+    return str(date.today() - timedelta(days=days))
+
+
+class Timer:
+    """Times operations on one service."""
+
+    def __init__(self, service: Service) -> None:
+        self.service, self.client = service, Client(service)
+        self.milliseconds: dict[str, list[float]] = defaultdict(list)
+        self.failures: list[str] = []
+
+    def timed(self, name: str, operation: Callable[[], Any]) -> Any:
+        began = time.perf_counter()
+        result = operation()
+        self.milliseconds[name].append((time.perf_counter() - began) * 1000)
+        return result
+
+    def attempt(self, step: Callable[..., Any], *arguments: Any, times: int = 1) -> Any:
+        """Repeats a step until it fails. A failure is noted, so that the run goes on."""
+        try:
+            return [step(*arguments) for _ in range(times)][-1]
+        except Failed as failure:
+            self.failures.append(str(failure))
+            return None
+
+    def medians(self) -> dict[str, float]:
+        return {name: median(times) for name, times in self.milliseconds.items()}
+
+    def api(self, route: str, body: Json | None = None, of: str = "", headers: dict[str, str] | None = None) -> Any:
+        """`of` fills the route's placeholder."""
+        method, template = route.split()
+        path = re.sub(r"\{\w+\}", of, template)
+        return self.timed(route, partial(self.client.send, method, path, body, headers))
+
+    def delivered(self, command: Json) -> Json:
+        self.client.send("GET", command["links"]["operation"], headers={"Prefer": "wait=30"})
+        return command
+
+    def new_order(self, is_rejected: bool = False) -> Json:
+        """The response to an order that the ERP has accepted or rejected."""
+        fault = {"extensions": {"sandbox.fault": "reject"}} if is_rejected else {}
+        return self.delivered(self.api("POST /v1/orders", wide_data.order(next(NUMBERS)) | fault))
+
+    def difference(self) -> Json:
+        """An open issue that an operator can accept."""
+        for issue in self.client.send("GET", "/v1/issues?limit=100")["issues"]:
+            if issue["code"] == "net_sale_differs":
+                return issue
+        raise Failed("no order differs from the ERP")
