@@ -112,6 +112,9 @@ pub enum KeyError {
     /// The key does not exist, or is already revoked or expired.
     #[error("no valid key has the ID '{0}'; see 'key list'")]
     UnknownKey(String),
+    /// The service itself uses the key.
+    #[error("nothing was revoked, because nobody holds this key: {0}")]
+    Internal(internal::Purpose),
     /// A database error.
     #[error(transparent)]
     Db(#[from] DbError),
@@ -344,8 +347,11 @@ pub fn list(db: &mut Db) -> Result<Vec<KeyInfo>, DbError> {
 /// included.
 ///
 /// # Errors
-/// [`KeyError::UnknownKey`] if no valid key has this id.
+/// [`KeyError::UnknownKey`] if no valid key has this id, and [`KeyError::Internal`].
 pub fn revoke(db: &mut Db, key_id: &str) -> Result<(), KeyError> {
+    if let Some(purpose) = internal::purpose(db, key_id)? {
+        return Err(KeyError::Internal(purpose));
+    }
     if !mark_revoked(db, key_id)? {
         return Err(KeyError::UnknownKey(key_id.to_owned()));
     }
@@ -358,7 +364,8 @@ pub fn revoke(db: &mut Db, key_id: &str) -> Result<(), KeyError> {
     Ok(())
 }
 
-/// Like [`revoke`], without waiting for any running process. Returns whether the key was valid.
+/// Like [`revoke`], for any key and without waiting for a running process. Returns whether the key
+/// was valid.
 pub fn mark_revoked(db: &mut Db, key_id: &str) -> Result<bool, DbError> {
     let by_id = || api_keys::table.filter(api_keys::key_id.eq(key_id));
     db.transaction(LOCK_WAIT, |db| {

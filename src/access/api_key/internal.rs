@@ -1,14 +1,83 @@
 //! API keys of internal clients, such as the inbox and the checks, which submit commands on
-//! behalf of a tenant. Nobody holds the secret, but `key list` shows the key, and revoking it stops
-//! that client.
+//! behalf of a tenant. Nobody holds the secret, so it can't leak. `key list` shows such a key, but
+//! `key revoke` refuses it, because that would only stop its client.
+
+use std::fmt;
 
 use diesel::prelude::*;
 
-use super::{KeyRow, Principal, Scope, hash, secret, store};
-use crate::db::schema::api_keys;
+use super::{KeyRow, Principal, Scope, hash, secret, store, valid};
+use crate::db::schema::{api_keys, people, shops};
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::{ClientId, TenantId};
 use crate::on_db;
+
+/// The client of order reconciliation. `key add` refuses an id with a slash.
+pub const CHECKS: &ClientId = &ClientId::from_static("erp/poll");
+
+/// What the service uses a key for.
+#[derive(Debug)]
+pub enum Purpose {
+    /// Importing the orders of the shop with this channel.
+    Shop(String),
+    /// The desk sessions of this person.
+    Person(ClientId),
+    /// Recording what order reconciliation finds in the ERP.
+    Checks,
+}
+
+impl fmt::Display for Purpose {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Purpose::Shop(channel) => write!(
+                formatter,
+                "the service uses it to import the orders of the shop '{channel}'; to stop that, run \
+                 'shop pause' or 'shop remove'"
+            ),
+            Purpose::Person(name) => write!(
+                formatter,
+                "the service uses it when '{name}' signs in; to end that access, run 'person remove'"
+            ),
+            Purpose::Checks => formatter.write_str(
+                "the service uses it to record the ERP's shipments and cancellations; to stop \
+                 that, run 'erp pause'",
+            ),
+        }
+    }
+}
+
+/// What the service uses the valid key with this id for, or `None` if it isn't an internal key.
+pub(super) fn purpose(db: &mut Db, key_id: &str) -> Result<Option<Purpose>, DbError> {
+    let key: Option<(String, ClientId)> = on_db!(&mut *db, |conn| api_keys::table
+        .filter(api_keys::key_id.eq(key_id))
+        .filter(valid())
+        .select((api_keys::key_hash, api_keys::client_id))
+        .first(conn)
+        .optional())?;
+    let Some((key_hash, client_id)) = key else {
+        return Ok(None);
+    };
+
+    let channel: Option<String> = on_db!(&mut *db, |conn| shops::table
+        .filter(shops::key_hash.eq(&key_hash))
+        .select(shops::channel)
+        .first(conn)
+        .optional())?;
+    if let Some(channel) = channel {
+        return Ok(Some(Purpose::Shop(channel)));
+    }
+
+    let name: Option<ClientId> = on_db!(db, |conn| people::table
+        .filter(people::key_hash.eq(&key_hash))
+        .select(people::name)
+        .first(conn)
+        .optional())?;
+    if let Some(name) = name {
+        return Ok(Some(Purpose::Person(name)));
+    }
+
+    Ok((client_id == *CHECKS).then_some(Purpose::Checks))
+}
 
 /// Creates the client and a key for it. Returns the key's hash; the key itself is discarded.
 pub fn issue(

@@ -1,11 +1,19 @@
 //! API keys: adding, listing and revoking them, their expiry and their last use.
 
-use insta::assert_snapshot;
+use books::checks::CLIENT;
+use insta::{allow_duplicates, assert_snapshot};
+use order_service::access::api_key::person::{self, Grant, GrantedTo, Role};
+use order_service::access::api_key::{self, Scope, internal};
+use order_service::db::Db;
+use support::database::{Database, Dialect};
 use support::db_test;
 use support::http::Caller;
 use support::orders::{Tally, smallest};
 use support::process;
+use support::relay::SECRET;
+use support::settings::config;
 use support::snapshot::masked;
+use support::world::TENANT;
 use support::world::World;
 
 use super::start::{failed, printed};
@@ -123,6 +131,57 @@ async fn api_keys_are_managed_while_the_service_runs(world: World) {
     ];
     assert_snapshot!(failed(&process::run(database.url(), &bad, &[])), @"order-service: invalid ID 'a b': use 1 to 64 letters, digits, '.', '_' or '-', starting with a letter or digit");
     assert_eq!(database.count("api_keys"), 2);
+}
+
+#[db_test]
+fn the_services_own_keys_are_not_revoked(dialect: Dialect) {
+    let database = Database::migrated(dialect);
+    let run = |command: &str| {
+        let arguments: Vec<&str> = command.split(' ').collect();
+        process::run(database.url(), &arguments, &[SECRET])
+    };
+    let add = |client: &str| {
+        let command = format!("key add --tenant {TENANT} --client {client} --scopes orders:read");
+        let key = printed(&run(&command));
+        api_key::id_of(&api_key::hash(key.trim())).to_owned()
+    };
+
+    // Keys that someone holds may belong to the same clients as the internal ones.
+    let held = [add("web"), add("anna")];
+
+    printed(&run(&format!(
+        "shop set --tenant {TENANT} --channel web --kind woocommerce --secret-env {}",
+        SECRET.0
+    )));
+    let mut db = Db::open(&config(database.url(), &[]).database).unwrap();
+    let grant = Grant {
+        tenant_id: TENANT,
+        name: &"anna".into(),
+        role: Role::Viewer,
+        issuer: "https://id.example",
+        to: GrantedTo::Subject("1"),
+    };
+    person::add(&mut db, &grant).unwrap();
+    internal::of_client(&mut db, TENANT, CLIENT, &[Scope::ShipmentsWrite]).unwrap();
+
+    let mut refusals = Vec::new();
+    for key in api_key::list(&mut db).unwrap() {
+        let output = run(&format!("key revoke {}", key.key_id));
+        if held.contains(&key.key_id) {
+            printed(&output);
+        } else {
+            refusals.push(failed(&output).trim().to_owned());
+        }
+    }
+    refusals.sort();
+    allow_duplicates! {
+        assert_snapshot!(refusals.join("\n"), @"
+        order-service: nothing was revoked, because nobody holds this key: the service uses it to import the orders of the shop 'web'; to stop that, run 'shop pause' or 'shop remove'
+        order-service: nothing was revoked, because nobody holds this key: the service uses it to record the ERP's shipments and cancellations; to stop that, run 'erp pause'
+        order-service: nothing was revoked, because nobody holds this key: the service uses it when 'anna' signs in; to end that access, run 'person remove'
+        ");
+    }
+    assert_eq!(database.count("api_keys WHERE is_revoked"), 2);
 }
 
 #[db_test]

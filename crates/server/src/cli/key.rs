@@ -34,7 +34,8 @@ pub(crate) enum Command {
     /// List the keys with their scopes, expiry and last use. The last use can lag by up to a
     /// minute.
     List(ListOptions),
-    /// Revoke a key. All later requests that use it are rejected, including replays.
+    /// Revoke a key. All later requests that use it are rejected, including replays. The
+    /// service's own keys for shops, ERPs and people can't be revoked.
     Revoke {
         /// The key's ID, as shown by 'key list'.
         key_id: String,

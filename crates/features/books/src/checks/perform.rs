@@ -36,7 +36,7 @@ use crate::queries::announcements;
 use crate::queries::due_checks::DueCheck;
 
 /// The client id of the checks' commands.
-pub const CLIENT: &ClientId = &ClientId::from_static("erp/poll");
+pub const CLIENT: &ClientId = internal::CHECKS;
 
 /// The scopes of that client.
 pub(super) const SCOPES: &[Scope] = &[CancelledAtErp::SPEC.scope, CreateShipment::SPEC.scope];
