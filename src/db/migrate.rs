@@ -10,7 +10,10 @@ use diesel_migrations::{EmbeddedMigrations, MigrationHarness};
 
 use super::connect::{APPLICATION_NAME, with_setup_timeout};
 use super::migration_status::{POSTGRES, SQLITE};
-use super::{Db, DbError, MigrationStatus, OpenError, VersionMismatch, citus, legacy, sqlite};
+use super::{
+    Db, DbError, MigrationStatus, OpenError, RelayLock, VersionMismatch, citus, legacy, sqlite,
+    statistics,
+};
 use crate::config::DatabaseUrl;
 use crate::on_db;
 
@@ -39,6 +42,12 @@ pub enum MigrateError {
          changed: stop every old process, then migrate (behind PgBouncer, also run RECONNECT there)"
     )]
     OldVersionRunning(String),
+    /// A standalone relay of an older version uses the SQLite file, and migrations are pending.
+    #[error(
+        "an older version's relay is still running, and would misread the migrated database; nothing was \
+         changed: stop it, then migrate"
+    )]
+    OldRelayRunning,
     /// The service's tables are in a schema outside the search path. New ones would hide them.
     #[error(
         "this role's tables are in the schema {0}, which is not in its search_path; fix the search_path, or set \
@@ -74,7 +83,7 @@ impl From<diesel::result::Error> for MigrateError {
 }
 
 /// Applies all pending migrations together with `convert`, and returns their versions. On Citus it
-/// then distributes the tables that are still local.
+/// then distributes the tables that are still local, and on SQLite it undoes any `ANALYZE`.
 ///
 /// Several processes may run this at once. They serialize on a lock of the migrations table on
 /// PostgreSQL, and on the write lock on SQLite.
@@ -94,6 +103,7 @@ pub fn migrate(url: &DatabaseUrl, convert: ConvertRows) -> Result<Vec<String>, M
     }
 
     let applied = with_migration_lock(&mut db, |db| {
+        reject_old_relay(url, db)?;
         let applied = apply_pending(db)?;
         convert(db, &applied).map_err(|error| MigrateError::Failed(error.to_string()))?;
         Ok(applied)
@@ -106,6 +116,15 @@ pub fn migrate(url: &DatabaseUrl, convert: ConvertRows) -> Result<Vec<String>, M
             let postgres = db.as_postgres().expect("Citus is PostgreSQL");
             Ok(citus::distribute(postgres.connection())?)
         })?;
+    }
+
+    // Other statistics only make queries slower, so a failure must not prevent a start.
+    if let Db::Sqlite(conn) = &mut db {
+        match statistics::restore(conn) {
+            Ok(true) => log::info!("restored the planner statistics that ANALYZE had replaced"),
+            Ok(false) => {}
+            Err(error) => log::warn!(error:%; "cannot restore the planner statistics"),
+        }
     }
 
     Ok(applied)
@@ -253,6 +272,18 @@ fn reject_old_sessions(conn: &mut PgConnection) -> Result<(), MigrateError> {
         Some(addresses) => Err(MigrateError::OldVersionRunning(addresses)),
         None => Ok(()),
     }
+}
+
+/// Fails if a relay uses a SQLite file that has pending migrations. A relay of this version starts
+/// only once there are none. The caller holds the migration lock.
+fn reject_old_relay(url: &DatabaseUrl, db: &mut Db) -> Result<(), MigrateError> {
+    if let DatabaseUrl::Sqlite(path) = url
+        && MigrationStatus::read(db)?.has_pending()
+        && RelayLock::is_taken(path)
+    {
+        return Err(MigrateError::OldRelayRunning);
+    }
+    Ok(())
 }
 
 /// Applies the pending migrations. The caller holds the migration lock.

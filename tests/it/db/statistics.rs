@@ -1,5 +1,5 @@
 //! Planner statistics: a migration writes fixed ones for SQLite, and tunes autovacuum on
-//! PostgreSQL. Like the service, these tests never run `ANALYZE`.
+//! PostgreSQL. The service never runs `ANALYZE`.
 
 use order_service::api::search::{self, Filter};
 use order_service::connections::shop::{OrderKey, events};
@@ -179,4 +179,24 @@ async fn growing_tables_are_analyzed_automatically(world: World) {
             "tenants"
         ]
     );
+}
+
+#[test]
+fn a_start_undoes_analyze() {
+    const STATISTICS: &str = "SELECT tbl, idx, stat FROM sqlite_stat1 ORDER BY 1, 2";
+    const SCHEMA_CHANGES: &str = "SELECT schema_version FROM pragma_schema_version";
+
+    let home = tempfile::tempdir().expect("a directory");
+    let (fixed, changes) = {
+        let new = database(&home);
+        (new.rows(STATISTICS), new.rows(SCHEMA_CHANGES))
+    };
+
+    let untouched = database(&home);
+    assert_eq!(untouched.rows(SCHEMA_CHANGES), changes);
+
+    untouched.execute("INSERT INTO tenants (tenant_id) VALUES ('acme'); ANALYZE");
+    assert_ne!(untouched.rows(STATISTICS), fixed);
+
+    assert_eq!(database(&home).rows(STATISTICS), fixed);
 }

@@ -20,6 +20,8 @@ use support::transaction::{OpenTransaction, until_waiting};
 use support::wait::until;
 use support::world::{CLIENT, SCOPES, TENANT, World, issue_api_key};
 
+use crate::db::migrations::make_a_migration_pending;
+
 const LIMIT: Duration = Duration::from_mins(3);
 
 #[test]
@@ -140,6 +142,26 @@ fn a_sqlite_file_has_one_serving_process() {
     first.kill();
     let (status, log) = Process::serve(database.url(), &[]).terminate();
     assert!(status.success(), "{log}");
+}
+
+#[test]
+fn a_sqlite_file_is_not_migrated_while_a_relay_runs() {
+    let database = Database::migrated(Dialect::Sqlite);
+    let migrate = || process::run(database.url(), &["migrate"], &[]);
+    let relays = [(); 2].map(|()| {
+        let mut relay = Process::relay(database.url(), &[]);
+        relay.until_logged("relay started");
+        relay
+    });
+    assert!(migrate().status.success(), "nothing is pending");
+
+    let pending = make_a_migration_pending(&database);
+    fails_with(database.url(), &[], &["relay is still running"]);
+    for relay in relays {
+        assert!(failed(&migrate()).contains("relay is still running"));
+        relay.kill();
+    }
+    assert!(printed(&migrate()).contains(pending));
 }
 
 #[db_test]

@@ -12,7 +12,7 @@ use futures_util::future::join;
 use order_service::api::Readiness;
 use order_service::config::Config;
 use order_service::connections::shop::Missed;
-use order_service::db::Pools;
+use order_service::db::{Pools, RelayLock};
 use order_service::outbox::relay::Relay;
 use tokio::sync::oneshot;
 
@@ -31,6 +31,7 @@ pub struct StandaloneRelay {
     metrics_address: Option<SocketAddr>,
     config: Config,
     pools: Pools,
+    _lock: Option<RelayLock>,
 }
 
 impl StandaloneRelay {
@@ -41,6 +42,7 @@ impl StandaloneRelay {
     pub fn build(config: Config) -> Result<StandaloneRelay, StartError> {
         prepare_if_backup(&config)?;
         let pools = Pools::single(&config.database, config.pool_timeout)?;
+        let lock = RelayLock::take(&config.database)?;
         let metrics = web::Data::new(metrics_of(&pools));
         let relay = new_relay(&config, &pools, &metrics);
 
@@ -54,6 +56,7 @@ impl StandaloneRelay {
             metrics_address,
             config,
             pools,
+            _lock: lock,
         })
     }
 
