@@ -119,9 +119,9 @@ async fn every_loss_is_listed_and_nothing_is_undone(world: World) {
     }
     assert_snapshot!(text(&world), @"
     The shop has lost a refund of 5.00 EUR, probably in a restore from a backup. Enter that in the shop again. Enter a refund as a manual refund for the same amount. The customer already has the money, and it won't be credited twice. Then choose Done. Until you do, changes to the order in the shop won't reach the ERP.
-    The shop has lost an edit (the billing address (now 'Elsewhere, SK', was 'SK')), probably in a restore from a backup. Enter that in the shop again. Then choose Done. Until you do, changes to the order in the shop won't reach the ERP.
+    The shop has lost an edit (the billing address (now 'Elsewhere, SK', was 'SK')), probably in a restore from a backup. Enter that in the shop again. Then choose Done. Until you do, changes to the order in the shop won't reach the ERP. If you choose Done without entering the edit, it's undone in the ERP too.
     The shop has lost the payment, the status 'processing' (it shows 'on-hold'), probably in a restore from a backup. Enter that in the shop again. Then choose Done. Until you do, changes to the order in the shop won't reach the ERP.
-    The shop has lost the status 'cancelled' (it shows 'on-hold'), probably in a restore from a backup. Enter that in the shop again. Then choose Done. Until you do, changes to the order in the shop won't reach the ERP.
+    The shop has lost the status 'cancelled' (it shows 'on-hold'), probably in a restore from a backup. Enter that in the shop again. Then choose Done. Until you do, changes to the order in the shop won't reach the ERP. If you choose Done without cancelling it in the shop, the order is reopened.
     The shop has lost the status 'completed' (it shows 'processing'), probably in a restore from a backup. Enter that in the shop again. Then choose Done. Until you do, changes to the order in the shop won't reach the ERP.
     The shop has lost the whole order, probably in a restore from a backup. The service and the ERP still have the order, along with its payments and refunds. Don't enter it in the shop again, or it will be delivered twice. Choose Done, and notify the customer of shipments yourself.
     ");
@@ -149,6 +149,36 @@ async fn every_loss_is_listed_and_nothing_is_undone(world: World) {
         );
     }
     assert_eq!(standing_refunds(&world), [json!({"id": "9"})]);
+}
+
+#[db_test(either)]
+async fn done_undoes_what_the_issue_said_it_would(world: World) {
+    let api = Scripted::<Api>::start();
+    let shop = connect(&world, &api);
+    let backup = [1001, 1002].map(|id| version(id, 7, "processing", true));
+    announce(&world, &shop, &api, &backup).await;
+
+    let mut edited = version(1002, 8, "processing", true);
+    edited["billing"]["city"] = "Elsewhere".into();
+    announce(
+        &world,
+        &shop,
+        &api,
+        &[version(1001, 8, "cancelled", true), edited],
+    )
+    .await;
+    restore(&api, &backup);
+    poll(&world).await;
+
+    let changed = || {
+        ["status = 'cancelled'", "document LIKE '%Elsewhere%'"]
+            .map(|condition| world.count(&format!("orders WHERE {condition}")))
+    };
+    assert_eq!(changed(), [1, 1]);
+
+    close_all(&world);
+    poll(&world).await;
+    assert_eq!(changed(), [0, 0]);
 }
 
 #[db_test(either)]

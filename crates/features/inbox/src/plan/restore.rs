@@ -144,6 +144,11 @@ fn issue_about_losses(applied: &Snapshot, incoming: &Snapshot) -> Option<Issue> 
     }
     advice += " Then choose Done. Until you do, changes to the order in the shop won't reach the \
                ERP.";
+    if applied.stage == Stage::Cancelled && incoming.stage == Stage::Purchased {
+        advice += " If you choose Done without cancelling it in the shop, the order is reopened.";
+    } else if !lost_edits(applied, incoming).is_empty() {
+        advice += " If you choose Done without entering the edit, it's undone in the ERP too.";
+    }
 
     // The closed issue keeps only its subject, so the ids of the lost refunds are stored there.
     let date = applied.modified_at.map(db::rfc3339).unwrap_or_default();
