@@ -115,9 +115,14 @@ pub(crate) fn restored(url: &DatabaseUrl) -> Result<(), CliError> {
 }
 
 fn print_next_steps(pending: usize) -> Result<(), CliError> {
+    let (messages, their) = if pending == 1 {
+        ("message", "its")
+    } else {
+        ("messages", "their")
+    };
     writeln!(
         stdout(),
-        "{pending} pending messages may have been delivered since the backup, so their outcome is \
+        "{pending} pending {messages} may have been delivered since the backup, so {their} outcome is \
          treated as unknown.\nNext steps (see 'order-service docs runbook.md#backup-and-restore'):\n\
          - Keep the warehouse stopped. Note which sales orders the ERP has held, \
          cancelled, edited or credited since the backup.\n- Repeat every connection change made \
