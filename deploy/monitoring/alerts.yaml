@@ -65,7 +65,7 @@ groups:
           description: >-
             The affected orders aren't reaching the ERP. The events are stored and retried
             automatically. Run `order-service status`. If it shows `shop_key_revoked`, run `shop
-            connect` again. If it shows `internal_error`, check the log.
+            change --renew-key`. If it shows `internal_error`, check the log.
           runbook: order-service docs runbook.md#orderseventsfail
 
       - alert: OrdersIssuesOpen

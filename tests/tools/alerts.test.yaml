@@ -73,6 +73,18 @@ tests:
           - { labels: '{alertname="OrdersDeadLetters",tenant="acme"}', value: 1 }
           - { labels: '{alertname="OrdersEventsFail",tenant="beta"}', value: 1 }
           - { labels: '{alertname="OrdersWaitTooLong",tenant="gamma"}', value: 1 }
+    alert_rule_test:
+      - alertname: OrdersEventsFail
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { severity: critical, tenant: beta }
+            exp_annotations:
+              summary: "beta: 1 shop events can't be processed"
+              description: >-
+                The affected orders aren't reaching the ERP. The events are stored and retried
+                automatically. Run `order-service status`. If it shows `shop_key_revoked`, run `shop
+                change --renew-key`. If it shows `internal_error`, check the log.
+              runbook: order-service docs runbook.md#orderseventsfail
 
   - name: an unwritable database wakes somebody up without any traffic, but one failed probe doesn't
     interval: 1m
