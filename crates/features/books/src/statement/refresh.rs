@@ -134,8 +134,9 @@ impl Sweep {
 
     fn read_batch(mut self, db: &mut Db) -> Result<Sweep, DbError> {
         let (tenant_id, position) = (&self.tenant_id, &mut self.position);
-        let created = rows::created_after(db, tenant_id, position, self.until, BATCH.into())?;
-        let changed = rows::changed_after(db, tenant_id, position, self.until, BATCH.into())?;
+        let mut next =
+            |feed| rows::next_orders(db, tenant_id, feed, position, self.until, BATCH.into());
+        let (created, changed) = (next(rows::Feed::Created)?, next(rows::Feed::Changed)?);
         self.is_done = created.len().max(changed.len()) < usize::from(BATCH);
 
         if let Some((at, order_id, _)) = created.last() {

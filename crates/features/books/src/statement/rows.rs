@@ -258,48 +258,50 @@ pub(super) fn store_cursors(
     Ok(())
 }
 
-/// The next orders that were created after the cursor, each with that time and its version.
-pub(super) fn created_after(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    cursors: &Cursors,
-    until: Timestamp,
-    limit: i64,
-) -> Result<Vec<(Timestamp, OrderId, i64)>, DbError> {
-    let (at, id) = (cursors.created_until, &cursors.created_order_id);
-
-    Ok(on_db!(db, |conn| Unprepared(
-        orders::table
-            .filter(orders::tenant_id.eq(tenant_id))
-            .filter(orders::created_at.between(at, until))
-            .filter(orders::created_at.gt(at).or(orders::order_id.gt(id)))
-            .order((orders::created_at, orders::order_id))
-            .limit(limit)
-            .select((orders::created_at, orders::order_id, orders::version))
-    )
-    .load(conn))?)
+/// A list of orders that has a cursor.
+#[derive(Clone, Copy)]
+pub(super) enum Feed {
+    /// All orders, by the time of their creation.
+    Created,
+    /// The orders that have changed, by the time of their last change.
+    Changed,
 }
 
-/// The next orders that were last changed after the cursor, each with that time and its version.
-pub(super) fn changed_after(
+/// The next orders of a feed after its cursor, each with its time in that feed and its version.
+pub(super) fn next_orders(
     db: &mut Db,
     tenant_id: &TenantId,
+    feed: Feed,
     cursors: &Cursors,
     until: Timestamp,
     limit: i64,
 ) -> Result<Vec<(Timestamp, OrderId, i64)>, DbError> {
-    let (at, id) = (cursors.changed_until, &cursors.changed_order_id);
+    let (column, condition, at, id) = match feed {
+        Feed::Created => (
+            "orders.created_at",
+            "TRUE",
+            cursors.created_until,
+            &cursors.created_order_id,
+        ),
+        // As a literal, this condition selects the partial index.
+        Feed::Changed => (
+            "orders.updated_at",
+            "version > 1",
+            cursors.changed_until,
+            &cursors.changed_order_id,
+        ),
+    };
+    let time = || sql::<sql_types::Timestamp>(column);
 
     Ok(on_db!(db, |conn| Unprepared(
         orders::table
             .filter(orders::tenant_id.eq(tenant_id))
-            // As a literal, this selects the partial index.
-            .filter(sql::<Bool>("version > 1"))
-            .filter(orders::updated_at.between(at, until))
-            .filter(orders::updated_at.gt(at).or(orders::order_id.gt(id)))
-            .order((orders::updated_at, orders::order_id))
+            .filter(sql::<Bool>(condition))
+            .filter(time().between(at, until))
+            .filter(time().gt(at).or(orders::order_id.gt(id)))
+            .order((time(), orders::order_id))
             .limit(limit)
-            .select((orders::updated_at, orders::order_id, orders::version))
+            .select((time(), orders::order_id, orders::version))
     )
     .load(conn))?)
 }
