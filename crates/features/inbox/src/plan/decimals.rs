@@ -2,7 +2,7 @@
 //!
 //! Only the gross amounts of such a shop are what the customer pays. Its connector works out the net
 //! amount and the tax of each order line. This file does the same for refunds, and keeps those
-//! figures from looking like an edit, also after staff have changed the number of decimals.
+//! figures from looking like an edit, even after staff have changed the number of decimals.
 
 use std::borrow::Cow;
 
