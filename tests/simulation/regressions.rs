@@ -1002,6 +1002,12 @@ fn a_refund_that_was_not_sent_hides_no_wrong_tax_while_the_net_sale_agrees() {
 }
 
 #[test]
+fn a_refund_of_only_tax_is_not_posted_after_the_order_has_fallen_below_its_refunds() {
+    let sequence = Sequence::generate(1_502_470);
+    assert_properties_hold(sequence.setup, &sequence.steps);
+}
+
+#[test]
 fn nobody_is_asked_to_correct_the_payout_of_a_deleted_refund() {
     let setup = Setup {
         ordered: [2, 2],

@@ -8,7 +8,8 @@
 //!   also name the buyer, have a valid reason if it is free of tax, have an exchange rate, and keep
 //!   revenue off the accounts of other taxes. If credits take the whole sale back, the invoices
 //!   alone must have the order's tax.
-//! - The credit note of a refund passes if it equals its credit. It follows its invoice in all else.
+//! - The credit note of a refund passes if it equals its credit, and the order says what tax that
+//!   has. It follows its invoice in all else.
 //! - Any credit note passes if all documents together give the net sale and the tax. That covers a
 //!   correction, and a refund of which staff have already credited a part. It does not cover a note
 //!   that lacks a tax which the shop has stated apart from the refund's lines.
@@ -209,7 +210,12 @@ impl Proof<'_> {
     }
 
     fn flaw_of_credit_note(&self, note: &SaleDocument, refund_id: &str) -> Option<Flaw> {
-        let flaw = self.difference_to_credit(note, refund_id)?;
+        let Some(flaw) = self.difference_to_credit(note, refund_id) else {
+            // Without a tax to compare it with, the note is right only if the whole sale is.
+            let is_tax_unknown = tax::of_order(self.ledger.order()).is_some()
+                && self.ledger.credit_taxes().is_none();
+            return is_tax_unknown.then(|| self.flaw_of_correction()).flatten();
+        };
 
         // Errors of other documents can happen to make up for a wrong tax. The customer would still
         // get a credit note that contradicts the shop.

@@ -258,6 +258,7 @@ fn next_step(ledger: &Ledger, sale: &Sale) -> String {
 fn a_draft_is_posted_only_with_the_right_tax() {
     const MUG: &str = "pay 226, refund 11.90 mug 1 tax=19:1.90";
     const ONLY_TAX: &str = "pay 226, refund 19 mug 0 tax=19:19";
+    const CANCELLED: &str = "refund 11.90 mug 1, refund 200, only mugs, cancel";
 
     #[rustfmt::skip]
     let rows = [
@@ -280,6 +281,10 @@ fn a_draft_is_posted_only_with_the_right_tax() {
         (ONLY_TAX, "total 207, invoice 207 draft tax=7:7, credit 19 cancelled tax=19:3.03", "post invoice 207"),
         // The order is reduced below its credits, so nothing proves the tax of a credit note.
         ("refund 11.90 mug 1, refund 200, only mugs", "total 119, invoice 119 tax=19:19, credit 11.90 draft tax=7:0.78, credit 200 draft tax=19:31.93", "DraftCreditNote"),
+        // Once that order is cancelled, the documents must take everything back together.
+        (CANCELLED, "total 119, invoice 119 tax=19:19, credit 11.90 draft tax=7:0.78", "Total { expected: 0, found: 107.10 }"),
+        (CANCELLED, "total 119, invoice 119 tax=19:19, credit 11.90 draft tax=7:0.78, credit 107.10 draft for=200 tax=19:17.10", "credit_note at 19: 1.90 for 0"),
+        (CANCELLED, "total 119, invoice 119 tax=19:19, credit 11.90 draft tax=19:1.90, credit 107.10 draft for=200 tax=19:17.10", "post credit 11.90"),
         // A later refund must not return that tax once more.
         ("pay 226, refund 19 mug 0 tax=19:19, refund 11.90 mug 1", "INVOICE, credit 19 tax=19:19, credit 11.90 draft tax=19:1.90", "credit_note at 19: 1.90 for 0"),
     ];
