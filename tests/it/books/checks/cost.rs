@@ -215,6 +215,35 @@ async fn the_hourly_poll_reads_only_what_was_missed(world: World) {
 }
 
 #[db_test(either)]
+async fn the_daily_poll_finds_an_old_orders_change_that_was_hidden_for_days(world: World) {
+    let odoo = FakeOdoo::start();
+    sell_long_ago(&world, &odoo, 2).await;
+    let midnight = days_ago(&world, 3).date().and_time(chrono::NaiveTime::MIN);
+    let at = |hours: i64| midnight + TimeDelta::hours(hours);
+    let set_clock = |hours: i64| {
+        let date = at(hours).format("date: %a, %d %b %Y %T GMT\r\n");
+        odoo.with(|odoo| odoo.headers = date.to_string());
+    };
+    let cursor = format!("UPDATE connections SET polled_until = '{}'", at(-2));
+    world.database().execute(&cursor);
+    let process = Process::start(&world, &odoo);
+    let long_before = at(-70).format("%F %T").to_string();
+
+    post_invoice(&odoo, 1, 1, &long_before);
+    set_clock(-1);
+    assert_eq!(process.poll().await, [""; 0]);
+    set_clock(0);
+    assert_eq!(process.poll().await, ["web/1"]);
+
+    // The next day's list has that change too, which is not read again.
+    set_clock(1);
+    assert_eq!(process.poll().await, [""; 0]);
+    post_invoice(&odoo, 2, 2, &long_before);
+    set_clock(24);
+    assert_eq!(process.poll().await, ["web/2"]);
+}
+
+#[db_test(either)]
 async fn a_rewound_cursor_has_known_changes_read_again(world: World) {
     let odoo = FakeOdoo::start();
     sell_and_check(&world, &odoo).await;

@@ -13,6 +13,10 @@ use super::reading_list::{OVERLAP, ReadingList};
 /// How far back the hourly list goes. A change shows up late after a slow commit, or on a replica.
 const LATE: Duration = Duration::from_hours(6);
 
+/// How far back the first of those lists goes each day. It covers a replica that is stuck, or a
+/// transaction that is left open, over a long weekend.
+const VERY_LATE: Duration = Duration::from_hours(5 * 24);
+
 /// The maximum number of pages of one list in one poll.
 const MAX_PAGES: usize = 20_000;
 
@@ -75,7 +79,7 @@ impl Listing {
     /// The earliest date that a later list can include.
     pub(super) fn oldest_listed(&self) -> Timestamp {
         // An ERP may drop the fraction of a second from the start of a list.
-        self.until - LATE - Duration::from_secs(1)
+        self.until - VERY_LATE - Duration::from_secs(1)
     }
 
     /// Skips what another process has listed and read.
@@ -85,7 +89,8 @@ impl Listing {
         }
     }
 
-    /// Lists the changes since the last complete list, and once an hour those of the last hours.
+    /// Lists the changes since the last complete list, once an hour those of the last hours, and
+    /// once a day those of the last days.
     pub(super) async fn list(
         &mut self,
         source: &Source<'_>,
@@ -105,13 +110,13 @@ impl Listing {
             return Err(failure);
         }
 
-        if pages.began.hour() != previous.hour() {
-            let mut hourly = Pages::new(previous - LATE, source.now);
+        if let Some(period) = period_to_list_again(previous, pages.began) {
+            let mut late = Pages::new(previous - period, source.now);
 
-            // The next hourly lists cover this period too, so a failure holds up nothing.
-            if let Err(error) = self.read_pages(source, &mut hourly, reading_list).await {
+            // The next such lists cover this period too, so a failure holds up nothing.
+            if let Err(error) = self.read_pages(source, &mut late, reading_list).await {
                 let tenant = source.tenant_id.as_str();
-                log::warn!(tenant, error:%; "the hourly poll for missed shipments failed");
+                log::warn!(tenant, error:%; "the poll for missed changes failed");
             }
         }
 
@@ -163,6 +168,14 @@ impl Listing {
             "its pagination does not terminate".to_owned(),
         ))
     }
+}
+
+/// How far back a poll that began at `now` looks for changes that were not visible in time.
+fn period_to_list_again(previous: Timestamp, now: Timestamp) -> Option<Duration> {
+    if now.date() != previous.date() {
+        return Some(VERY_LATE);
+    }
+    (now.hour() != previous.hour()).then_some(LATE)
 }
 
 impl Pages {
