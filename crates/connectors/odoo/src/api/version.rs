@@ -143,6 +143,17 @@ impl fmt::Display for Version {
     }
 }
 
+/// Before Odoo 19, the words by which we recognise a crash are in the API user's language.
+fn on_user_language(context: &Json) -> Option<String> {
+    let language = context.text("lang")?;
+    (!language.starts_with("en_")).then(|| {
+        format!(
+            "warning: the API user's language is {language}, so an order may be rejected instead of \
+             retried when Odoo crashes; set it to English in the user's preferences"
+        )
+    })
+}
+
 impl Api {
     /// What an operator should know about this version.
     pub(crate) async fn version_advice(&self) -> Result<Vec<String>, Failure> {
@@ -153,6 +164,12 @@ impl Api {
                 "warning: the service is tested up to Odoo {NEWEST_TESTED}, and this is {version}; begin with \
                  --target draft, and compare the first orders"
             ));
+        }
+        if version.major < 19 {
+            let user = self
+                .call_read_only("res.users", "context_get", &json!({}))
+                .await?;
+            advice.extend(on_user_language(&user.done("the API user")?));
         }
         // Odoo 17 and early builds of 18 round prices.
         if let Some(digits) = self
@@ -542,7 +559,7 @@ mod tests {
     use model::json::{self, Json};
     use serde_json::{Value, json};
 
-    use super::{Dialect, Version};
+    use super::{Dialect, Version, on_user_language};
 
     const RECORDINGS: [&str; 2] = [
         include_str!("../../../../../tests/payloads/odoo/17.json"),
@@ -551,6 +568,16 @@ mod tests {
 
     fn exact(value: &Value) -> Json {
         json::parse_response(&value.to_string()).expect("it is JSON")
+    }
+
+    #[test]
+    fn only_a_user_whose_language_is_not_english_gets_advice() {
+        let advice = |lang: Value| on_user_language(&exact(&json!({"lang": lang, "uid": 6})));
+
+        assert!(advice(json!("de_DE")).is_some_and(|text| text.contains("de_DE")));
+        for lang in [json!("en_US"), json!("en_GB"), json!(false)] {
+            assert_eq!(advice(lang), None);
+        }
     }
 
     #[test]
