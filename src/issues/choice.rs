@@ -49,8 +49,7 @@ impl Issue {
     /// The choices of this issue, or else those that every issue with its code has.
     #[must_use]
     pub fn offered_choices(&self) -> Vec<Choice> {
-        // An issue that is stored as a whole text has its advice in that text.
-        if self.params.text.is_some() {
+        if self.is_whole_text() {
             return Vec::new();
         }
         if !self.params.choices.is_empty() {

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use connector::shop::Summary;
 use diesel::prelude::*;
 
+use super::legacy::has_own_cause;
 use super::stored::{IssueRow, is_open, open_rows_of_order};
 use super::{Issue, IssueCode};
 use crate::access::api_key::Scope;
@@ -14,7 +15,6 @@ use crate::db::schema::{issues, orders};
 use crate::db::{Db, DbError, Timestamp, Unprepared};
 use crate::id::{OrderId, TenantId};
 use crate::on_db;
-use crate::orders::rows::condition::Condition;
 use crate::orders::rows::order_check::unbooked;
 
 /// An open issue of the table `issues`, with the names of its order.
@@ -51,11 +51,10 @@ impl StoredIssue {
     pub(crate) fn hide_customer(&mut self) {
         self.summary.customer = None;
 
-        // An issue that is stored as a whole text may describe a change too.
+        let had_whole_text = self.issue.remove_whole_text();
         let params = &mut self.issue.params;
-        if !params.changes.is_empty() || params.text.is_some() {
+        if !params.changes.is_empty() || had_whole_text {
             params.changes.clear();
-            params.text = None;
             params.value = Some(format!(
                 "(the details need the scope {})",
                 Scope::OrdersRead
@@ -159,29 +158,6 @@ pub fn count(
         .filter(issues::code.eq_any(&codes))
         .count()
         .get_result(conn))?)
-}
-
-/// The SQL condition that an issue has a cause of its own. Only such an issue is listed.
-///
-/// Only one kind of issue has none: a payment that waits for an order which the ERP has rejected,
-/// or has yet to confirm. The rejection is listed as a dead letter, and the payment follows the
-/// order by itself. If an operator gives the order up, the payment needs a decision after all.
-///
-/// PostgreSQL would turn `NOT EXISTS` into a join, and read all orders for a hundred open issues.
-fn has_own_cause(tenant_id: &TenantId) -> Condition<'_> {
-    let waiting_payment = IssueCode::PaymentAwaitingOrder;
-
-    let sql = format!(
-        "issues.code <> '{waiting_payment}' OR (\
-            SELECT 1 FROM orders AS cause \
-            WHERE cause.tenant_id = ? \
-            AND cause.channel = issues.channel \
-            AND cause.external_order_id = issues.external_order_id \
-            AND cause.status IN ('rejected', 'accepted') \
-            AND cause.given_up_at IS NULL) IS NULL"
-    );
-    let values = vec![tenant_id.as_str()];
-    Condition { sql, values }
 }
 
 /// Adds to each row what is known of its order, with three queries for all rows together.

@@ -17,6 +17,7 @@ pub mod dead_letters;
 pub mod entries;
 pub mod health;
 mod issue;
+mod legacy;
 mod list;
 mod next_step;
 pub mod of_connection;

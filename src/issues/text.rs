@@ -50,14 +50,8 @@ impl Issue {
     /// Says what is wrong, and what to do.
     #[must_use]
     pub fn wording(&self) -> Wording {
-        // A stored issue can have its whole text instead of parameters.
-        if let Some(whole_text) = &self.params.text {
-            let (first, rest) =
-                split_first_sentence(whole_text).unwrap_or((whole_text.as_str(), ""));
-            return Wording {
-                what_is_wrong: first.to_owned(),
-                what_to_do: rest.to_owned(),
-            };
+        if let Some(wording) = self.wording_of_whole_text() {
+            return wording;
         }
 
         let (problem, advice_of_code) = template(self.code);
@@ -115,8 +109,7 @@ impl Issue {
     /// What an administrator needs beyond the main text: the original error, and a hint.
     #[must_use]
     pub fn technical_text(&self) -> Option<String> {
-        // If an issue is stored as a whole text, that is its main text.
-        if self.params.text.is_some() {
+        if self.is_whole_text() {
             return None;
         }
 
@@ -154,7 +147,7 @@ fn paragraph(mut parts: Vec<String>) -> String {
 }
 
 /// The first sentence with its full stop, and the rest. `None` if no sentence follows a full stop.
-fn split_first_sentence(text: &str) -> Option<(&str, &str)> {
+pub(super) fn split_first_sentence(text: &str) -> Option<(&str, &str)> {
     let full_stop = text.find(". ")?;
     let (first, rest) = text.split_at(full_stop + 1);
     Some((first, rest.trim_start()))

@@ -2,11 +2,10 @@
 //! terms. SQL cannot do it, because the ledger decides the first two.
 
 use diesel::prelude::*;
-use model::order::Order;
 
 use super::rows::order::{self, Fulfilment, OrderRow, dates, debts, names};
 use super::rows::{payment, shipment};
-use super::stored_ledger;
+use super::{legacy, stored_ledger};
 use crate::access::api_key;
 use crate::db::schema::orders;
 use crate::db::{Db, DbError};
@@ -107,31 +106,7 @@ fn add_dates_and_words(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Res
     }
 
     // Left in place, the old terms would survive an erasure.
-    names::remove(db, tenant_id, &row.order_id, whole_names(order))?;
+    names::remove(db, tenant_id, &row.order_id, legacy::whole_names(order))?;
     let terms = names::of(order).into_iter();
     names::add(db, tenant_id, terms.map(|term| (&row.order_id, term)))
-}
-
-/// The terms that version 1.0 stored for an order's names: full names, surnames and companies.
-fn whole_names(order: &Order) -> Vec<String> {
-    let mut people = Vec::new();
-    let mut whole = Vec::new();
-
-    if let Some(customer) = &order.customer {
-        people.push((&customer.first_name, &customer.last_name));
-        let name = customer.name.as_deref();
-        whole.extend([name, name.and_then(|name| name.split_whitespace().last())]);
-        whole.extend(customer.business.iter().map(|firm| firm.name.as_deref()));
-    }
-    for address in order.billing_address.iter().chain(&order.shipping_address) {
-        people.push((&address.first_name, &address.last_name));
-        whole.push(address.company.as_deref());
-    }
-
-    let mut terms: Vec<String> = whole.into_iter().flatten().map(names::fold).collect();
-    for (first, last) in people {
-        let [first, last] = [first, last].map(|name| name.as_deref().unwrap_or_default());
-        terms.extend([&format!("{first} {last}"), last].map(names::fold));
-    }
-    terms
 }

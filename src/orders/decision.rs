@@ -12,7 +12,7 @@ use model::order::diff::{self, ChangedField, OrderChange};
 use rust_decimal::Decimal;
 
 use super::money_issues::{self, NEVER_CAME};
-use super::{duplicate_payment, unrecorded_money};
+use super::{duplicate_payment, legacy, unrecorded_money};
 use crate::issues::{
     Choice, Issue, IssueCode, IssueList, IssueState, NextStep, OrderForm, SALES_ORDER,
 };
@@ -25,7 +25,7 @@ const BY_CLIENT: &str = "client";
 
 /// The subject of [`IssueCode::PaidNotRefunded`] while an operator has to confirm that the customer
 /// has not got the amount back twice. See [`check_repayment`].
-const UNCONFIRMED: &str = "unconfirmed";
+pub(super) const UNCONFIRMED: &str = "unconfirmed";
 
 /// What an event of an order leads to.
 #[derive(Clone, Debug)]
@@ -741,12 +741,8 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
 
     let issue = issue_about_amount(CODE, owed - unrecorded_refunds, ledger);
 
-    // An issue that an operator has closed for the same amount stays closed. It is recognised by
-    // its amount, because a stored issue can have a subject of another form.
-    let closed_for_same_amount = closed_issues(issues, CODE).find(|closed| {
-        closed.subject != UNCONFIRMED && closed.params.amount == issue.params.amount
-    });
-    if let Some(closed) = closed_for_same_amount {
+    // An issue that an operator has closed for the same amount stays closed.
+    if let Some(closed) = legacy::closed_for_same_amount(issues, &issue) {
         return Some(closed.clone());
     }
 

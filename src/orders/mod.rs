@@ -10,6 +10,7 @@ pub mod decision;
 pub mod duplicate_payment;
 pub mod erase;
 pub mod history;
+mod legacy;
 pub mod lifecycle;
 pub mod money_issues;
 pub mod questions;

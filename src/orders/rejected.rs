@@ -8,12 +8,11 @@ use connector::erp::MessageType;
 use ledger::{Ledger, LedgerEvent, StateEvent};
 
 use super::rows::order::{self, Change, NewOrder, OrderRow};
-use super::{Update, lifecycle, restate, stored_ledger};
+use super::{Update, legacy, lifecycle, restate, stored_ledger};
 use crate::connections::connection::Destination;
 use crate::db::DbError;
 use crate::idempotency::operation;
 use crate::idempotency::tx::Tx;
-use crate::issues::{self, IssueCode};
 use crate::outbox::{self, Kind, State, cause, ordering};
 
 /// Stores the order of `ledger` in place of the rejected one, and queues its export. Returns `false`
@@ -118,8 +117,7 @@ fn change_state(tx: &mut Tx<'_>, rejected: &OrderRow, event: StateEvent) -> Resu
 fn requeue_held_back_messages(tx: &mut Tx<'_>, rejected: &OrderRow) -> Result<(), DbError> {
     let tenant_id = &tx.request.tenant_id;
 
-    // Up to version 0.5.0, a shop's payment that arrived after the rejection waited in an issue.
-    issues::recheck_if(tx.db, tenant_id, rejected, IssueCode::PaymentAwaitingOrder)?;
+    legacy::recheck_waiting_payment(tx.db, tenant_id, rejected)?;
 
     // The messages that were queued behind the rejected export have become dead letters.
     let operation_ids = outbox::move_all(

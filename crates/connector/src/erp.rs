@@ -23,6 +23,7 @@ pub mod bookkeeping;
 pub mod changes;
 pub mod comparison;
 pub mod desired;
+mod legacy;
 mod listing;
 pub mod mapping;
 pub mod message;

@@ -18,6 +18,7 @@ mod books;
 mod discount;
 mod event;
 mod goods;
+mod legacy;
 mod payment_status;
 mod reversal;
 mod split;

@@ -13,10 +13,10 @@ use model::payment::{Payment, Reversal};
 use model::refund::{Refund, RefundedLine};
 use model::time::{Timestamp, from_rfc3339};
 
-use super::MessageType;
 use super::bookkeeping::BookkeepingRequest;
 use super::desired::{self, DesiredState, decimal_text};
 use super::value::records;
+use super::{MessageType, legacy};
 
 /// The fields of a payload that follow `type`, `reference`, `orderId` and `occurredAt`.
 pub type Fields = Vec<(&'static str, Json)>;
@@ -326,14 +326,15 @@ fn with_split(entry: &RefundEntry) -> Json {
     Json::Object(fields)
 }
 
-/// A stored refund as far as it is a credit. One without `creditedAmount` is all credit.
+/// A stored refund as far as it is a credit.
 fn credit(stored: &Json) -> Option<Refund> {
     let refund = Refund::read(stored)?;
-    let Some(amount) = stored.text("creditedAmount") else {
+    if legacy::is_all_credit(stored) {
         return Some(refund);
-    };
+    }
+
     Some(Refund {
-        amount: exact(amount)?,
+        amount: exact(stored.text("creditedAmount")?)?,
         items: Vec::load(stored.get("creditedItems"))?,
         ..refund
     })

@@ -33,6 +33,7 @@ mod documents;
 mod draft;
 mod goal;
 mod goods;
+mod legacy;
 mod lines;
 mod pairing;
 mod position;

@@ -20,6 +20,7 @@ use super::{Inbox, connector_of};
 
 mod checkout;
 mod commit;
+mod legacy;
 mod load;
 mod submit;
 

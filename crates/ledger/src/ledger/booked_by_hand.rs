@@ -143,23 +143,6 @@ impl Ledger {
         self.paid_ahead = (amount - self.paid).max(Decimal::ZERO);
     }
 
-    /// What counts as waived, although it was refunded after the payment that was booked by hand.
-    ///
-    /// A refund can be stored as waived because it came while that payment waited in an issue.
-    /// Such an order keeps its balance, and seems overpaid. But the customer has got that money.
-    #[must_use]
-    pub fn waived_after_payment(&self) -> Decimal {
-        let Some(paid_at) = self.paid_by_hand_at else {
-            return Decimal::ZERO;
-        };
-
-        self.refunds
-            .iter()
-            .filter(|entry| entry.refund.refunded_at.is_some_and(|at| at > paid_at))
-            .map(|entry| entry.split.waived)
-            .sum()
-    }
-
     /// Adds a refund that was booked by hand before the payment. Such a refund moved no money, so
     /// all of it is waived, and none of it is a repayment.
     fn add_waived_refund(&mut self, refund: Refund) {

@@ -11,6 +11,7 @@ use crate::db::schema::order_names;
 use crate::db::{Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
 use crate::on_db;
+use crate::orders::legacy;
 
 mod find;
 mod words;
@@ -162,13 +163,8 @@ pub(crate) fn replace(
         payment: None,
         ..old.clone()
     });
+    ended.extend(legacy::untrimmed_email(old));
     let new = of(new);
-    // A stored term can still have the spaces around an address.
-    ended.extend(
-        old.customer
-            .iter()
-            .filter_map(|customer| Some(customer.email.as_ref()?.to_lowercase())),
-    );
     remove(
         db,
         tenant_id,

@@ -17,7 +17,7 @@ use super::current::{CurrentSale, check_may_credit};
 use super::documents::is_for;
 use super::goal::Goal;
 use super::position::{Pieces, Position};
-use super::{as_charged, sold_products};
+use super::{as_charged, legacy, sold_products};
 use crate::api::Row;
 use crate::external_id::ExternalId;
 use crate::failure::{accepted, not_visible, outcome_of_import};
@@ -226,11 +226,8 @@ async fn find(
     refund: &RefundEntry,
     content: &Order,
 ) -> Result<Option<FoundNote>, Failure> {
-    // An existing credit note can have the refund's id as its reference.
     let reference = order_number(content).unwrap_or(&refund.refund.order_id);
-    let shops_id = refund.refund.external_refund_id.as_ref();
-    let refund_id = shops_id.or(refund.id.as_ref());
-    let likely = json!([["ref", "in", [reference, refund_id]]]);
+    let likely = json!([["ref", "in", [reference, legacy::reference_of(refund)]]]);
 
     let name = external_id(session.tenant, refund);
     let found = lookup::by_external_id(session, DOCUMENT, &name, likely).await?;

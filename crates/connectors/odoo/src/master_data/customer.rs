@@ -21,7 +21,7 @@ use sha2::{Digest, Sha256};
 use super::contact::{
     ADDRESS_FIELDS, Family, STATE, address_columns, company_name, customer_columns, normalized,
 };
-use super::{locale, region};
+use super::{legacy, locale, region};
 use crate::api::{Api, Reply, Row, is_transient};
 use crate::external_id::ExternalId;
 use crate::failure::rejected_if_final;
@@ -342,13 +342,12 @@ async fn address(
 ) -> Result<i64, Failure> {
     let api = &session.api;
 
-    // An existing contact can have the region as a street line instead of a state. Every external
-    // id is derived from that form.
+    // Every external id is derived from this form, which has the region as a street line.
     let without_state = family.columns(address);
     let mut columns = with_state(api, without_state.clone(), address).await?;
     if let Some(id) = family
         .find(&columns)
-        .or_else(|| family.find(&without_state))
+        .or_else(|| legacy::contact_without_state(family, address))
     {
         return Ok(id);
     }

@@ -9,7 +9,7 @@ use connector::shop::{ShopRefund, Stage};
 use ledger::OrderState;
 use model::order::Order;
 use model::refund::ReturnedVia;
-use order_service::db::{self, Timestamp};
+use order_service::db;
 use order_service::issues::{Issue, IssueCode, IssueState, OrderForm, refund_subject};
 use order_service::orders::rows::order::booked_by_hand::{
     ManualBooking, ManualKind, ManualLine, subject_of_deletion,
@@ -520,7 +520,7 @@ impl<'a> InboxPlanner<'a> {
     /// Sends the refunds that are ready, unless the order's payment or an edit is still waiting.
     pub(super) fn send_ready_refunds(&mut self, ours: &OurOrder, refunds: &PendingRefunds) {
         // A refund must not overtake its payment.
-        if self.has_raised(|issue| issue.code == IssueCode::PaymentAwaitingOrder) {
+        if self.payment_awaits_order() {
             return;
         }
 
@@ -611,14 +611,6 @@ impl<'a> InboxPlanner<'a> {
         }
 
         refund.returned_via
-    }
-
-    /// Whether a refund is older than the key retention. An operator may have booked such a refund
-    /// by hand without any mark of that being left, so sending it now could book it twice.
-    fn is_too_old_to_send(&self, ours: &OurOrder, refunded_at: Option<Timestamp>) -> bool {
-        // A refund without a date may be as old as the order.
-        let refunded_at = refunded_at.unwrap_or(ours.created_at);
-        refunded_at + self.facts.shop.key_retention < self.facts.now
     }
 
     /// The body of `refunds.create`. Frozen: a retry must have the same fingerprint.

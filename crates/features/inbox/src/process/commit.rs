@@ -11,7 +11,7 @@ use order_service::id::TenantId;
 use order_service::issues::{self, Issue, IssueCode, IssueState, of_shop};
 use order_service::orders::rows::order::{self, OrderRow};
 
-use super::{EventJob, checkout};
+use super::{EventJob, checkout, legacy};
 use crate::erasure;
 use crate::plan::{EventKind, InboxFacts, notice_of_wait};
 use crate::queries::{applied_snapshots, event_queue, shop_poll};
@@ -187,11 +187,7 @@ fn snapshot_lifetime(
         return None;
     }
 
-    // A payment that waits for its order is still sent after an operator has closed its issue.
-    let has_waiting_payment = issues
-        .iter()
-        .any(|(issue, _)| issue.code == IssueCode::PaymentAwaitingOrder);
-    if has_waiting_payment {
+    if legacy::has_waiting_payment(issues) {
         return Some(key_retention);
     }
 

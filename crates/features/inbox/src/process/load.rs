@@ -246,16 +246,6 @@ impl EventJob<'_> {
         facts.issues = issues;
         Ok(next.as_ref() == Some(&self.event.event_id))
     }
-
-    /// Whether a poll has brought a snapshot that was processed long ago, although no record of it
-    /// is left. An order can lack that record once the response TTL has passed, and each poll of a
-    /// quiet shop returns its last order again.
-    fn is_forgotten_snapshot(&self, modified_at: Timestamp, our_updated_at: Timestamp) -> bool {
-        let is_older_than_ttl = modified_at + self.inbox.response_ttl <= self.event.received_at;
-        let our_order_is_newer = modified_at < our_updated_at;
-
-        self.event.source == Source::Poll && is_older_than_ttl && our_order_is_newer
-    }
 }
 
 /// Whether the service sends shipments and cancellations to this shop.
