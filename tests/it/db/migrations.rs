@@ -228,7 +228,7 @@ fn a_backup_of_a_newer_version_can_be_made_but_not_restored() {
 
 #[db_test]
 fn a_backup_of_the_first_release_is_restored_and_served(dialect: Dialect) {
-    let saved = Saved::Version0_1A.load(dialect);
+    let saved = Saved::Release("0.1.0-a").load(dialect);
     let before = saved.everything();
 
     let status = run(&saved, "migrate status", &[], 1);

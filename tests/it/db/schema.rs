@@ -19,7 +19,7 @@ const DESCRIBE_SQLITE: &str = "SELECT sql AS schema FROM sqlite_schema \
     UNION ALL SELECT tbl || ' ' || idx || ' ' || stat FROM sqlite_stat1";
 
 /// The parts of a database's schema, without comments and layout.
-fn schema_of(database: &Database) -> BTreeSet<String> {
+pub(super) fn schema_of(database: &Database) -> BTreeSet<String> {
     let queries: &[&str] = match database.dialect() {
         Dialect::Sqlite => &[DESCRIBE_SQLITE],
         Dialect::Postgres => &[DESCRIBE_POSTGRES, POSTGRES_CONSTRAINTS],
@@ -42,13 +42,6 @@ fn schema_of(database: &Database) -> BTreeSet<String> {
     }
     assert!(parts.len() > 50, "the schema was not found: {parts:?}");
     parts
-}
-
-#[track_caller]
-pub(super) fn assert_same_schema(one: &Database, other: &Database, what: &str) {
-    let (one, other) = (schema_of(one), schema_of(other));
-    let differences: Vec<&String> = one.symmetric_difference(&other).collect();
-    assert!(differences.is_empty(), "{what}: {differences:#?}");
 }
 
 #[test]

@@ -4,6 +4,7 @@
 use std::fs::File;
 
 use flate2::read::GzDecoder;
+use futures_util::{StreamExt, stream};
 use order_service_server::app::migrate;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -20,41 +21,47 @@ mod to_postgres;
 mod unsplit_refunds;
 mod version_1_0;
 
-/// A saved database, from the oldest release to the newest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// The directories in `upgrade/releases`. `tests/tools/save_release.py` writes a new one.
+const RELEASES: &[&str] = &[
+    "0.1.0-a", // cef53ebe
+    "0.1.0-b", // c9414940
+    "0.1.0-c", // 8cd98507
+    "0.2.0",   // eb36b70d
+    "0.3.0",   // 7632fd59
+    "0.4.0",   // 050109fb
+    "0.5.0",   // 1267a928
+    "1.0.0",   // 1948d797
+];
+
+/// A saved database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Saved {
-    /// The first of the three releases with the version 0.1.0.
-    Version0_1A,
-    /// The second of them.
-    Version0_1B,
-    /// The third of them.
-    Version0_1C,
+    /// The short history, as the binary of one of the [`RELEASES`] wrote it.
+    Release(&'static str),
     /// The last build before version 0.2.0, with messages in every state.
     OldestRows,
-    /// Version 0.2.0, which stored refunds without their split into a credit and a repayment.
+    /// Version 0.2, which stored refunds without their split into a credit and a repayment.
     UnsplitRefunds,
-    /// Version 0.3.0, which kept money that was booked by hand only in closed issues.
+    /// Version 0.3, which kept money that was booked by hand only in closed issues.
     Version0_3,
-    /// The previous database, after version 0.4.0 had migrated it and added two tenants.
+    /// The previous database, after version 0.4 had migrated it and added two tenants.
     CurrentRows,
-    /// What version 0.5.0 writes.
-    Version0_5,
-    /// What version 1.0.0 writes.
+    /// Version 1.0, with a sample ERP, dead letters and an erased order.
     Version1_0,
 }
 
 impl Saved {
-    pub const ALL: [Saved; 9] = [
-        Saved::Version0_1A,
-        Saved::Version0_1B,
-        Saved::Version0_1C,
+    const LONG_HISTORIES: [Saved; 5] = [
         Saved::OldestRows,
         Saved::UnsplitRefunds,
         Saved::Version0_3,
         Saved::CurrentRows,
-        Saved::Version0_5,
         Saved::Version1_0,
     ];
+
+    fn releases() -> impl Iterator<Item = Saved> {
+        RELEASES.iter().copied().map(Saved::Release)
+    }
 
     /// Loads the database as its release left it.
     pub fn load(self, dialect: Dialect) -> Database {
@@ -72,20 +79,18 @@ impl Saved {
     pub fn upgraded(self, dialect: Dialect) -> (Database, Value) {
         let database = self.load(dialect);
         upgrade(&database);
+        postpone_expiry(&database);
         (database, self.recording(dialect))
     }
 
     /// One of its files, such as `sql` or `balances.json`.
     pub fn read(self, dialect: Dialect, extension: &str) -> String {
         let directory = match self {
-            Saved::Version0_1A => "version_0_1_a",
-            Saved::Version0_1B => "version_0_1_b",
-            Saved::Version0_1C => "version_0_1_c",
+            Saved::Release(version) => &format!("releases/{version}"),
             Saved::OldestRows => "oldest_rows",
             Saved::UnsplitRefunds => "unsplit_refunds",
             Saved::Version0_3 => "version_0_3",
             Saved::CurrentRows => "current_rows",
-            Saved::Version0_5 => "version_0_5",
             Saved::Version1_0 => "version_1_0",
         };
         let name = match dialect {
@@ -99,10 +104,14 @@ impl Saved {
     }
 }
 
-/// Migrates a saved database. Stored responses are made to last, so today's date does not matter.
 fn upgrade(database: &Database) {
     migrate(&config(database.url(), &[]).database)
         .expect("the migrations apply to a saved database");
+}
+
+/// Makes the stored keys and responses last, so that today's date does not matter. `every_release`
+/// checks beforehand that the upgrade has kept their own dates.
+fn postpone_expiry(database: &Database) {
     database.execute(
         "UPDATE operations SET replay_until = '2999-01-01 00:00:00', retain_until = '2999-01-01 00:00:00' \
          WHERE completed_at IS NOT NULL",
@@ -120,6 +129,14 @@ fn text(value: &Value) -> &str {
 
 fn list(value: &Value) -> &[Value] {
     value.as_array().expect("a list")
+}
+
+/// Runs a check for each item, several at a time. A saved database needs hundreds of requests, and
+/// on a busy machine each of them mostly waits for its turn.
+async fn check_each<T>(items: impl IntoIterator<Item = T>, check: impl AsyncFn(T)) {
+    stream::iter(items)
+        .for_each_concurrent(8, |item| check(item))
+        .await;
 }
 
 /// A caller with the recorded API key of a tenant.
@@ -218,7 +235,7 @@ fn recorded_commands(recording: &Value) -> Vec<Value> {
 async fn assert_replays(database: &Database, service: &Process, recording: &Value) {
     let effects = || ["operations", "orders", "outbox"].map(|table| database.count(table));
     let before = effects();
-    for recorded in recorded_commands(recording) {
+    check_each(recorded_commands(recording), async |recorded: Value| {
         let method: Method = text(&recorded["method"]).parse().expect("an HTTP method");
         let mut request = caller_of(text(&recorded["tenant"]), service, recording)
             .request(method, text(&recorded["path"]))
@@ -241,6 +258,7 @@ async fn assert_replays(database: &Database, service: &Process, recording: &Valu
             Some("true"),
             "{recorded}"
         );
-    }
+    })
+    .await;
     assert_eq!(effects(), before);
 }

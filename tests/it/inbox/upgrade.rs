@@ -358,10 +358,19 @@ async fn orders_without_variants_and_checkout_fields_stay_so_until_the_shop_edit
     );
 }
 
-/// The shop's API now returns every refund, also those that operators had to book by hand.
 #[db_test]
 async fn money_that_was_booked_by_hand_is_never_sent_and_no_issue_reopens(dialect: Dialect) {
-    let (database, recording) = Saved::CurrentRows.upgraded(dialect);
+    assert_manual_bookings_hold(Saved::CurrentRows, dialect).await;
+}
+
+#[db_test]
+async fn money_that_only_a_closed_issue_recorded_is_never_sent(dialect: Dialect) {
+    assert_manual_bookings_hold(Saved::Version0_3, dialect).await;
+}
+
+/// The shop's API now returns every refund, also those that operators had to book by hand.
+async fn assert_manual_bookings_hold(saved: Saved, dialect: Dialect) {
+    let (database, recording) = saved.upgraded(dialect);
     let api = Scripted::<Api>::start();
     database.execute(&format!(
         "UPDATE shops SET url = 'http://{}' WHERE url IS NOT NULL",

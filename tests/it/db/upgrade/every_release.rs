@@ -7,59 +7,54 @@ use support::database::{Database, Dialect};
 use support::db_test;
 use support::erp::FakeErp;
 use support::http::{Caller, send};
-use support::process::Process;
+use support::process::{self, Process};
 use support::relay::{ManualRelay, make_due_on};
 use support::woocommerce::{Capture, SECRET, inbox_on};
+use tempfile::TempDir;
 
-use super::{Saved, assert_replays, caller_of, list, text, upgrade};
-use crate::db::schema::assert_same_schema;
+use super::{Saved, assert_replays, caller_of, check_each, list, postpone_expiry, text, upgrade};
+use crate::db::schema::schema_of;
 
-/// Every order, payment and message, in columns that all releases have.
-const RECORDS: &str = "SELECT order_id AS id, document AS content FROM orders \
-    UNION ALL SELECT payment_id, document FROM payments \
-    UNION ALL SELECT message_id, order_id FROM outbox ORDER BY 1";
-
-const ISSUES: &str = "SELECT issue_id, code, subject, state FROM issues ORDER BY 1";
+/// The columns that no migration may change, by table. Not every release has every table.
+const RECORDS: [(&str, &str); 8] = [
+    ("orders", "order_id, document"),
+    ("order_lines", "order_id, line_no, document"),
+    ("payments", "payment_id, order_id, document"),
+    ("refunds", "refund_id, order_id, document"),
+    ("shipments", "shipment_id, order_id, document"),
+    ("outbox", "message_id, order_id"),
+    ("issues", "issue_id, code, subject, state"),
+    ("operations", "operation_id, replay_until, retain_until"),
+];
 
 const PENDING: &str = "outbox WHERE state IN ('waiting', 'leased')";
 
 #[db_test]
 async fn the_database_of_every_release_opens_whole(dialect: Dialect) {
-    let new = Database::migrated(dialect);
+    let new_schema = schema_of(&Database::migrated(dialect));
 
-    for saved in Saved::ALL {
+    for saved in Saved::releases().chain(Saved::LONG_HISTORIES) {
         // A failure's output then ends with the database that it is about.
         println!("{saved:?}");
         let (database, recording) = (saved.load(dialect), saved.recording(dialect));
-        let records = database.rows(RECORDS);
-        let pending = message_ids(&database, PENDING);
-        let issues = (saved > Saved::OldestRows).then(|| database.rows(ISSUES));
+        let contents = Contents::of(&database);
 
         upgrade(&database);
 
-        assert_same_schema(&new, &database, "an upgraded database");
-        assert_eq!(database.rows(RECORDS), records);
-        assert_eq!(message_ids(&database, PENDING), pending);
-        assert_eq!(database.count("orders WHERE payment_status IS NULL"), 0);
-        assert_eq!(
-            database.count("orders WHERE booked_by_hand IS NOT NULL"),
-            orders_with_manual_bookings(saved)
-        );
-        if let Some(issues) = issues {
-            assert_eq!(database.rows(ISSUES), issues);
-        }
+        let schema = schema_of(&database);
+        let differences: Vec<_> = schema.symmetric_difference(&new_schema).collect();
+        assert!(differences.is_empty(), "{differences:#?}");
+        contents.assert_kept_in(&database, saved);
 
-        let service = Process::serve(database.url(), &[SECRET, ("ORDERS_RELAY", "off")]);
+        postpone_expiry(&database);
+        let service = Process::serve(database.url(), &[SECRET, ("RUST_LOG", "warn")]);
         assert_replays(&database, &service, &recording).await;
         assert_everything_can_be_read(&database, &service, &recording).await;
         assert_open_issues(&database, &service, &recording).await;
         assert_orders(saved, &database, &service, &recording).await;
 
         // `inbox/upgrade.rs` does this for the databases with longer histories.
-        if matches!(
-            saved,
-            Saved::Version0_1B | Saved::Version0_1C | Saved::Version0_5
-        ) {
+        if matches!(saved, Saved::Release(_)) && database.count("shops") > 0 {
             assert_shop_repeats_no_money(&database, &service, &recording).await;
         } else {
             // An operator books money by hand by closing an issue, and a closed issue can expire.
@@ -68,18 +63,103 @@ async fn the_database_of_every_release_opens_whole(dialect: Dialect) {
         }
         drop(service);
 
-        assert_pending_webhooks_are_sent_once(&database).await;
+        // This order reached the ERP, and the response was lost.
+        let has_arrived = "payload LIKE '%web/unknown-arrived%'";
+        assert_pending_webhooks_are_sent_once(&database, has_arrived).await;
+    }
+}
+
+#[db_test]
+async fn the_backup_of_every_release_is_restored_whole(dialect: Dialect) {
+    for saved in Saved::releases() {
+        println!("{saved:?}");
+        let database = saved.load(dialect);
+        let contents = Contents::of(&database);
+
+        let restored = restore(database);
+
+        contents.assert_kept_in(&restored, saved);
+        // The release went on after its backup, and delivered every message.
+        assert_pending_webhooks_are_sent_once(&restored, "TRUE").await;
+    }
+}
+
+/// Restores a backup of a saved database with this version's commands.
+fn restore(saved: Database) -> Database {
+    let home = TempDir::new().expect("a directory");
+    let file = home.path().join("backup.db").display().to_string();
+
+    let (database, command) = match saved.dialect() {
+        // The saved dump is the backup, and loading it was the first step of the restore.
+        Dialect::Postgres => (saved, vec!["restored"]),
+        Dialect::Sqlite => {
+            // This is how `backup` has always written its file.
+            saved.execute(&format!("VACUUM INTO '{file}'"));
+            (Database::empty(Dialect::Sqlite), vec!["restore", &file])
+        }
+    };
+
+    let output = process::run(database.url(), &command, &[]);
+    assert!(output.status.success(), "{output:?}");
+    database
+}
+
+/// What a database holds before its upgrade.
+struct Contents {
+    records: BTreeMap<&'static str, Vec<Value>>,
+    pending: BTreeSet<String>,
+}
+
+impl Contents {
+    fn of(database: &Database) -> Contents {
+        let tables = database.rows(match database.dialect() {
+            Dialect::Sqlite => "SELECT name FROM sqlite_schema WHERE type = 'table'",
+            Dialect::Postgres => "SELECT tablename AS name FROM pg_tables",
+        });
+
+        // Before version 0.5.0, `retain_until` had another name.
+        let operation = &database.rows("SELECT * FROM operations LIMIT 1")[0];
+        let retain_until = match operation.get("remember_until") {
+            Some(_) => "remember_until AS retain_until",
+            None => "retain_until",
+        };
+
+        let mut records = BTreeMap::new();
+        for (table, columns) in RECORDS {
+            if tables.contains(&json!({"name": table})) {
+                let columns = columns.replace("retain_until", retain_until);
+                let query = format!("SELECT {columns} FROM {table} ORDER BY 1, 2");
+                records.insert(table, database.rows(&query));
+            }
+        }
+
+        let pending = message_ids(database, PENDING);
+        Contents { records, pending }
+    }
+
+    fn assert_kept_in(&self, upgraded: &Database, saved: Saved) {
+        let kept = Contents::of(upgraded);
+        for (table, rows) in &self.records {
+            assert_eq!(&kept.records[table], rows, "{table}");
+        }
+        assert_eq!(kept.pending, self.pending);
+
+        assert_eq!(upgraded.count("orders WHERE payment_status IS NULL"), 0);
+        assert_eq!(
+            upgraded.count("orders WHERE booked_by_hand IS NOT NULL"),
+            orders_with_manual_bookings(saved)
+        );
     }
 }
 
 /// How many orders have money that an operator booked in the ERP. The READMEs list them.
 fn orders_with_manual_bookings(saved: Saved) -> i64 {
     match saved {
-        Saved::Version0_1A => 0,
+        Saved::Release("0.1.0-a") => 0,
         Saved::UnsplitRefunds => 1,
-        Saved::Version0_5 | Saved::Version1_0 => 2,
         // Version 0.1.0 also kept such a mark for a refund that it had sent.
-        Saved::Version0_1B | Saved::Version0_1C | Saved::OldestRows => 3,
+        Saved::Release("0.1.0-b" | "0.1.0-c") | Saved::OldestRows => 3,
+        Saved::Release(_) | Saved::Version1_0 => 2,
         Saved::Version0_3 => 19,
         Saved::CurrentRows => 21,
     }
@@ -100,10 +180,11 @@ async fn assert_everything_can_be_read(database: &Database, service: &Process, r
         UNION SELECT tenant_id, '/v1/issues' FROM orders \
         UNION SELECT tenant_id, '/v1/connections' FROM connections";
 
-    for row in database.rows(paths) {
+    check_each(database.rows(paths), async |row: Value| {
         let operator = caller_of(text(&row["tenant_id"]), service, recording);
         operator.get(text(&row["path"])).await.expect(200);
-    }
+    })
+    .await;
 }
 
 /// Expects the recorded open issues, with their ids and codes.
@@ -148,8 +229,9 @@ async fn assert_orders(saved: Saved, database: &Database, service: &Process, rec
     let orders = saved.read(database.dialect(), "balances.json");
     let orders: Vec<Value> = serde_json::from_str(&orders).expect("the orders are a list");
     assert_eq!(json!(orders.len()), database.count("orders"));
+    let abandoned = database.rows("SELECT order_id FROM orders WHERE given_up_at IS NOT NULL");
 
-    for mut expected in orders {
+    check_each(orders, async |mut expected: Value| {
         let order_id = text(&expected["orderId"]).to_owned();
         let caller = caller_of(text(&expected["tenant"]), service, recording);
         let order = caller
@@ -158,10 +240,8 @@ async fn assert_orders(saved: Saved, database: &Database, service: &Process, rec
             .expect(200)
             .json();
 
-        // The one deliberate change: since version 1.0, an abandoned order sells nothing, so its
-        // money is owed back.
-        let abandoned = format!("orders WHERE order_id = '{order_id}' AND given_up_at IS NOT NULL");
-        if saved < Saved::Version1_0 && database.count(&abandoned) == 1 {
+        // Since version 1.0, an abandoned order sells nothing, so its money is owed back.
+        if saved != Saved::Version1_0 && abandoned.contains(&json!({"order_id": order_id})) {
             let balance = &mut expected["balance"];
             balance["netSale"] = json!("0");
             balance["owed"] = balance["netPaid"].clone();
@@ -170,18 +250,28 @@ async fn assert_orders(saved: Saved, database: &Database, service: &Process, rec
             }
         }
 
-        for field in [
-            "status",
-            "erpReference",
-            "paidAmount",
-            "refundedAmount",
-            "balance",
-        ] {
+        // A refund of 50.00 was booked by hand for this order of 12.50. Version 0.2.0 had no
+        // balance to count it in, and 0.3.0 credited more than it had sold.
+        let reference = text(&expected["reference"]).to_owned();
+        let was_miscounted =
+            saved == Saved::Release("0.2.0") || expected["balance"]["netSale"] == "-37.5";
+        if was_miscounted && reference == "woocommerce/sk/44" {
+            expected["balance"] = json!({
+                "paid": "12.5", "refunded": "50", "credited": "12.5", "netSale": "0", "owed": "0",
+            });
+        }
+
+        for field in ["status", "erpReference", "paidAmount", "refundedAmount"] {
             if let Some(value) = expected.get(field) {
-                assert_eq!(order[field], *value, "{field} of {}", expected["reference"]);
+                assert_eq!(order[field], *value, "{field} of {reference}");
             }
         }
-    }
+        // A balance has gained fields since version 0.3.0.
+        for (field, value) in expected["balance"].as_object().into_iter().flatten() {
+            assert_eq!(order["balance"][field], *value, "{field} of {reference}");
+        }
+    })
+    .await;
 }
 
 /// The shop saves each order again. Its money has been sent or booked by hand, so none is sent.
@@ -214,8 +304,9 @@ async fn assert_shop_repeats_no_money(database: &Database, service: &Process, re
     assert_eq!(message_ids(database, money), before);
 }
 
-/// Runs a relay for the webhook ERPs, and expects each pending message once and no other.
-async fn assert_pending_webhooks_are_sent_once(database: &Database) {
+/// Runs a relay for the webhook ERPs, and expects each pending message once and no other. The ERP
+/// already has those that meet the SQL condition `has_arrived`, so a POST would duplicate them.
+async fn assert_pending_webhooks_are_sent_once(database: &Database, has_arrived: &str) {
     let erp = FakeErp::start();
     // The sample ERP needs its saved books, so `current_rows` and `version_1_0` cover its tenants.
     let is_webhook_erp =
@@ -233,8 +324,7 @@ async fn assert_pending_webhooks_are_sent_once(database: &Database) {
     let expected = message_ids(database, &pending);
     assert!(!expected.is_empty());
 
-    // This order reached the ERP, and the response was lost. A second POST would be a duplicate.
-    let arrived = format!("SELECT * FROM {pending} AND payload LIKE '%web/unknown-arrived%'");
+    let arrived = format!("SELECT * FROM {pending} AND {has_arrived} ORDER BY created_at");
     for message in database.rows(&arrived) {
         let address = erp
             .url()
