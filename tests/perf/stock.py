@@ -54,7 +54,7 @@ class Systems:
             padding = {"description": "x" * PRODUCT_BYTES}
             return {"update": [self.products[update["id"]] | padding for update in body["update"]]}
         if path.startswith("settings/"):
-            settings = {"currency": "EUR", "calc_taxes": "yes", "prices_include_tax": "yes"}
+            settings = {"currency": "EUR", "calc_taxes": "yes", "prices_include_tax": "yes", "default_country": "DE"}
             return [{"id": f"woocommerce_{name}", "value": value} for name, value in settings.items()]
         if "include" in query:
             return [self.products[int(number)] for number in query["include"].split(",")]

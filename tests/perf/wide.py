@@ -30,7 +30,7 @@ ONE_CEILING, ALL_CEILING = 2, 12
 NOISE = 5
 # What has to read every row: of the orders, of the open issues, or of a month.
 OF_ALL_ROWS = re.compile(
-    r"\.csv|\.xlsx|all orders\)|^(backup|restore|migrate delete-all-data)$|/desk/issues(/apply)?$|^/desk/statement"
+    r"\.csv|\.xlsx|all orders\)|^(backup|restored?|migrate delete-all-data)$|/desk/issues(/apply)?$|^/desk/statement"
 )
 SCOPES = (
     "orders:read,orders:write,payments:read,payments:write,shipments:read,shipments:write,cancellations:write,"
@@ -192,7 +192,11 @@ def main() -> None:
     head = ["operation", "database", f"{orders:,} orders", f"{10 * orders:,} orders", "×"]
     rows, faults = [], set()
     for database, timers in results.items():
-        faults |= {f"Failed on {database}: {failure}" for timer in timers for failure in timer.failures}
+        faults |= {
+            f"{'Skipped' if arguments.earlier else 'Failed'} on {database}: {failure}"
+            for timer in timers
+            for failure in timer.failures
+        }
         small, large = (timer.medians() for timer in timers)
         for name in small.keys() & large.keys():
             times = [report.number(times[name], " ms") for times in (small, large)]

@@ -5,20 +5,43 @@ import hashlib
 import hmac
 import json
 import re
+import socket
 import subprocess
+import sys
 from collections.abc import Iterator
 from functools import partial
+from typing import Any
 
 import wide_data
-from fixtures import SECRET, TENANT, Erp, Service
+from fixtures import ROOT, SECRET, TENANT, Erp, Place, Service, free_port, start, until
 from statements import SHIPPED
-from wide_data import Failed
+from wide_data import Failed, Json
+from wide_desk import Desk
 from wide_timer import NUMBERS, REPEATS, Timer, days_ago
 
 import stock
 
 SECONDS_OF_A_COMMAND = 300
 SKUS_OF_THE_SHOP = 200
+CUSTOMER = f"--customer buyer{wide_data.finished_order()}@example.org"
+
+
+class Systems(stock.Systems):
+    """An Odoo, and a shop that keeps its webhooks."""
+
+    def __init__(self) -> None:
+        super().__init__(SKUS_OF_THE_SHOP)
+        self.webhooks: list[Json] = []
+
+    def shop(self, path: str, query: dict[str, str], body: Json | None) -> Any:
+        if path == "orders":
+            return []
+        if path != "webhooks":
+            return super().shop(path, query, body)
+        if body is None:
+            return self.webhooks if query.get("page", "1") == "1" else []
+        self.webhooks.append(body | {"id": len(self.webhooks) + 1})
+        return self.webhooks[-1]
 
 
 def all_of(service: Service, *group: str) -> Iterator[str]:
@@ -30,6 +53,11 @@ def all_of(service: Service, *group: str) -> Iterator[str]:
     for name in re.findall(r"^  ([a-z][a-z-]+)  ", listing, re.MULTILINE) if has_commands else []:
         if name != "help":
             yield from all_of(service, *group, name)
+
+
+def is_listening(port: int) -> bool:
+    with socket.socket() as attempt:
+        return attempt.connect_ex(("127.0.0.1", port)) == 0
 
 
 class Commands:
@@ -79,16 +107,14 @@ class Commands:
                 attempt(self.of_tenant, f"{group} {verb}")
         for name in ("stock status", "prices status"):
             attempt(self.of_tenant, name)
-        for step in (self.erp_option, self.key, self.shop):
+        for step in (self.key, self.shop):
             attempt(step)
 
-        first = wide_data.order(1)
-        customer = f"--customer {first['customerId']} --channel {first['channel']}"
-        attempt(self.of_tenant, "erase --dry-run (one customer)", customer)
+        attempt(self.of_tenant, "erase --dry-run (one customer)", CUSTOMER)
 
     def erp_option(self) -> None:
-        self.of_tenant("erp change", "--time-zone UTC")
-        self.of_tenant("erp change", "--remove time-zone")
+        self.of_tenant("erp change", "--unknown-outcome hold")
+        self.of_tenant("erp change", "--unknown-outcome lookup")
 
     def key(self) -> None:
         key = self.of_tenant("key add", "--client other --scopes orders:read")
@@ -113,7 +139,7 @@ class Commands:
         self.of_tenant("shop remove", f"{shop} --discard")
 
     def on_a_copy(self) -> None:
-        """The commands that connect other systems or destroy data. No service runs."""
+        """The commands that connect other systems or destroy data."""
         attempt = self.timer.attempt
         with Erp(json.dumps({"erpReference": "SO-1", "sale": SHIPPED})) as receiver:
             attempt(self.people, receiver, times=REPEATS)
@@ -121,7 +147,14 @@ class Commands:
             attempt(self.mail_server, receiver, times=REPEATS)
             attempt(self.erasure)
             attempt(self.reconcile, receiver)
+            attempt(self.erp_option, times=REPEATS)
+            attempt(self.receiver_test, receiver)
             self.syncs(receiver)
+
+            self.service.key = self.timer.service.key
+            attempt(Desk(self.timer.on(self.service.serve(ORDERS_RELAY="off"))).mapping, times=REPEATS)
+            self.service.stop()
+            attempt(self.relay, times=REPEATS)
         attempt(self.run, "migrate delete-all-data", "--yes")
 
     def people(self, provider: Erp) -> None:
@@ -143,6 +176,7 @@ class Commands:
         self.of_tenant("mail change", "--from b@example.org")
 
     def erasure(self) -> None:
+        self.of_tenant("erase (one customer)", f"{CUSTOMER} --reason asked --yes")
         before = f"--before {days_ago(100)} --channel marketplace"
         self.of_tenant("erase --dry-run (all orders)", before)
         self.of_tenant("erase (all orders)", f"{before} --reason age --yes")
@@ -155,9 +189,28 @@ class Commands:
         self.of_tenant("erp change --reports-sales (first checks for all orders)")
         self.of_tenant("erp reconcile (one week)", f"--since {days_ago(7)}", (0, 1))
 
+    def receiver_test(self, service: Erp) -> None:
+        """Tests the manual's receiver. `service` stands in for the API, which that announces its changes to."""
+        with Place() as place:
+            port, settings = str(free_port()), SECRET | {"URL": f"http://{service.address}"}
+            receiver = ROOT / "docs/clients/erp_receiver.py"
+            place.process = start(place.home, sys.executable, "-B", receiver, "serve", port, env=settings)
+            self.of_tenant("erp change (another address)", f"--url http://127.0.0.1:{port}/")
+            until("the receiver listens", lambda: is_listening(int(port)))
+            self.of_tenant("erp test", "--only wrong-signature --yes")
+
+    def relay(self) -> None:
+        with Place() as place:
+
+            def begin() -> None:
+                place.process = start(place.home, self.service.program, "relay", env=self.service.settings)
+                until("the relay has started", lambda: "relay started" in place.log(), pause=0.005)
+
+            self.timer.timed("relay (until it has started)", begin)
+
     def syncs(self, receiver: Erp) -> None:
         attempt, shop = partial(self.timer.attempt, self.of_tenant, times=REPEATS), "--channel shop"
-        url = stock.Systems(SKUS_OF_THE_SHOP).serve()
+        url = Systems().serve()
         self.service.settings |= {"ORDERS_SECRET_API": "ck_1:cs_1"}
         secret = "--secret-env ORDERS_SECRET_ERP"
         attempt("erp set --kind odoo", f"--url {url} --database x {secret}")
@@ -166,7 +219,9 @@ class Commands:
             for verb in ("preview", "enable", "disable"):
                 attempt(f"{group} {verb}", shop)
 
-        # The check exits with 1, because the shop has no webhooks.
+        connection = f"--url {url} --api-key-env ORDERS_SECRET_API --public-url http://{receiver.address}"
+        attempt("shop connect", f"{shop} {connection} --skip-url-check", times=1)
+        # The check exits with 1 for a shop that has never sent an event.
         attempt("shop check", shop, (0, 1))
         webhook = f"--kind webhook --url http://{receiver.address}/shop {secret} --allow-private"
         attempt("shop notify", f"{shop} {webhook}")

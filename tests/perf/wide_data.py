@@ -1,6 +1,7 @@
 """Generates a shop's year of orders for `make bench-wide`, through the API and the sandbox ERP, from a fixed seed."""
 
 import http.client
+import itertools
 import json
 import random
 import select
@@ -15,6 +16,7 @@ from fixtures import Service, until
 Json = dict[str, Any]
 
 THREADS = 8
+SHARE_PAID = 0.9
 TODAY = date.today()
 # What is copied, in an order that satisfies the foreign keys, and the columns that a copy needs its own values of.
 TABLES = ["orders", "order_lines", "order_names", "order_checks", "payments", "refunds", "shipments", "issues"]
@@ -62,7 +64,7 @@ class Client:
         response = self.connection.getresponse()
         content = response.read()
         if response.status >= 400:
-            raise Failed(f"{method} {path} returned {response.status}: {content[:300]!r}")
+            raise Failed(f"{method} {path} returned {response.status}: {content[:150]!r}")
         return json.loads(content) if "json" in response.getheader("Content-Type", "") else content
 
 
@@ -93,6 +95,12 @@ def order(number: int, staff: str | None = None) -> Json:
     }
 
 
+def finished_order() -> int:
+    """The number of the first order that is shipped and paid."""
+    dice = ((number, random.Random(-number)) for number in itertools.count(1))
+    return next(number for number, die in dice if die.choice(STAFF) == "ship" and die.random() < SHARE_PAID)
+
+
 def place(service: Service, numbers: range) -> None:
     client = Client(service)
     for number in numbers:
@@ -103,7 +111,7 @@ def place(service: Service, numbers: range) -> None:
         reservation = client.send("POST", "/v1/reservations", {"items": [{"sku": "BOX", "qty": 1}]})
         client.send("POST", f"/v1/reservations/{reservation['reservationId']}/release", {})
 
-        if dice.random() < 0.9:
+        if dice.random() < SHARE_PAID:
             payment = {"amount": body["totals"]["gross"], "method": dice.choice(METHODS), "reference": f"pi_{number}"}
             client.send("POST", "/v1/payments", money | payment)
             if dice.random() < 0.05:
@@ -139,8 +147,14 @@ class Year:
 
     def come_to_rest(self) -> None:
         """Waits until every message is delivered and every order is checked, and ends the routine checks."""
-        busy = """SELECT (SELECT count(*) FROM outbox WHERE state IN ('waiting', 'leased')) + (SELECT count(*)
-            FROM order_checks WHERE coalesce(prompted_at, requested_at, leased_until) IS NOT NULL)"""
+        is_urgent = "coalesce(prompted_at, requested_at, leased_until) IS NOT NULL"
+        if not any(column.startswith("prompted_at|") for column in self.columns("order_checks")):
+            # In version 1.0, only its time tells an urgent check.
+            soon = "datetime('now', '10 seconds')" if self.is_sqlite else "timezone('UTC', now()) + '10 seconds'"
+            is_urgent = f"due_at < {soon}"
+
+        busy = f"""SELECT (SELECT count(*) FROM outbox WHERE state IN ('waiting', 'leased'))
+            + (SELECT count(*) FROM order_checks WHERE {is_urgent})"""
         until("the orders are delivered and checked", lambda: self.sql(busy) == "0", 900, pause=0.5)
         self.sql("UPDATE order_checks SET due_at = NULL WHERE due_at IS NOT NULL")
 
@@ -150,7 +164,7 @@ class Year:
         numbers = range(self.copies + 1, orders // self.originals)
         self.copies += len(numbers)
         ages = {number: 8 + number * 7919 % 357 for number in numbers}
-        copies = ", ".join(f"('{number:04x}', {age}, '{TODAY - timedelta(age)}')" for number, age in ages.items())
+        copies = ", ".join(f"('{number:08x}', {age}, '{TODAY - timedelta(age)}')" for number, age in ages.items())
 
         for table in self.tables:
             values = ", ".join(self.copied(table, *column.split("|")) for column in self.columns(table))
@@ -177,8 +191,8 @@ class Year:
                 return f"strftime('%Y-%m-%d %H:%M:%f', {column}, -days || ' days')"
             return f"{column} - days * interval '1 day'"
         if column in IDS:
-            # An ID ends with 32 hexadecimal digits.
-            return f"substr({column}, 1, length({column}) - 32) || tag || substr({column}, length({column}) - 27)"
+            # An ID ends with 32 hexadecimal digits. The tag replaces so many that no original begins with it.
+            return f"substr({column}, 1, length({column}) - 32) || tag || substr({column}, length({column}) - 23)"
         if column in NAMES or table == "stock" and column == "sku":
             return f"{column} || '-' || tag"
         if table == "statement_orders" and column in ("shop", "erp"):

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
 from fixtures import TENANT
-from wide_data import Failed
+from wide_data import Failed, Json
 from wide_timer import REPEATS, Timer, days_ago
 
 # The query parameters whose value decides how a page is read. Pages that differ only in others count as one.
@@ -94,7 +94,7 @@ class Desk:
 
     def forms(self) -> None:
         steps = [self.address, self.cancel, self.payment, self.refund, self.rejection, self.bulk, self.difference]
-        for step in [*steps, self.mapping, self.connections, self.session]:
+        for step in [*steps, self.connections, self.session]:
             self.timer.attempt(step, times=REPEATS)
 
     def address(self) -> None:
@@ -104,18 +104,22 @@ class Desk:
     def cancel(self) -> None:
         self.submit(find(self.page_of(self.timer.new_order()["orderId"]), "/cancel$"), reason="Ordered twice.")
 
+    def partly_paid(self) -> Json:
+        """The order and the currency, for further money."""
+        money = {"orderId": self.timer.new_order()["orderId"], "currency": "EUR"}
+        self.timer.delivered(self.timer.client.send("POST", "/v1/payments", money | {"amount": 2, "method": "card"}))
+        return money
+
     def payment(self) -> None:
-        form = find(self.page_of(self.timer.new_order()["orderId"]), "/money", direction="received")
+        form = find(self.page_of(self.partly_paid()["orderId"]), "/money", direction="received")
         page = self.submit(form, amount="1", method="card")
         if form.action.endswith("/review"):
             self.submit(find(page, "/money$"))
 
     def refund(self) -> None:
-        timer, order_id = self.timer, self.timer.new_order()["orderId"]
-        money = {"orderId": order_id, "currency": "EUR", "amount": 2}
-        timer.delivered(timer.client.send("POST", "/v1/payments", money | {"method": "card"}))
+        timer, money = self.timer, self.partly_paid()
         timer.delivered(timer.client.send("POST", "/v1/refunds", money | {"amount": 1, "returnedVia": "none"}))
-        self.submit(find(self.page_of(order_id), "/return$"), returnedVia="bank")
+        self.submit(find(self.page_of(money["orderId"]), "/return$"), returnedVia="bank")
 
     def rejection(self) -> None:
         retried, closed = (self.page_of(self.timer.new_order(is_rejected=True)["orderId"]) for _ in range(2))
@@ -134,6 +138,7 @@ class Desk:
         self.submit(form, outcome="accept", reason="Agreed.")
 
     def mapping(self) -> None:
+        """The sandbox has no mappings, so this needs another ERP."""
         for target in ("SKU-1", ""):
             self.post("/desk/mappings", source="sku:MUG", target=target)
 

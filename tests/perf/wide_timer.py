@@ -45,6 +45,12 @@ class Timer:
             self.failures.append(str(failure))
             return None
 
+    def on(self, service: Service) -> "Timer":
+        """A timer for another service, which adds to the same results."""
+        other = Timer(service)
+        other.milliseconds, other.failures = self.milliseconds, self.failures
+        return other
+
     def medians(self) -> dict[str, float]:
         return {name: median(times) for name, times in self.milliseconds.items()}
 
