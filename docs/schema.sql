@@ -194,6 +194,8 @@ CREATE TABLE operations (
     retain_until          TIMESTAMP,
     PRIMARY KEY (tenant_id, operation_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
+CREATE INDEX operations_by_command ON operations (tenant_id, command, created_at NULLS FIRST, operation_id)
+    WHERE command <> 'orders.create';
 CREATE INDEX operations_by_order ON operations (tenant_id, order_id, created_at)
     WHERE order_id IS NOT NULL;
 CREATE INDEX operations_by_replay_until ON operations (tenant_id, replay_until)
@@ -202,6 +204,8 @@ CREATE INDEX operations_by_retain_until ON operations (tenant_id, retain_until)
     WHERE retain_until IS NOT NULL;
 CREATE INDEX operations_by_time ON operations (tenant_id, created_at, operation_id)
     WHERE created_at IS NOT NULL;
+CREATE INDEX operations_failed ON operations (tenant_id, created_at NULLS FIRST, operation_id)
+    WHERE status = 'failed';
 CREATE INDEX operations_unresolved ON operations (tenant_id, updated_at, operation_id)
     WHERE status = 'unresolved';
 
@@ -301,6 +305,8 @@ CREATE INDEX orders_by_channel ON orders (tenant_id, channel, created_at)
     WHERE created_at IS NOT NULL;
 CREATE INDEX orders_by_customer ON orders (tenant_id, customer_id, created_at)
     WHERE customer_id IS NOT NULL;
+CREATE INDEX orders_by_state ON orders (tenant_id, currency, status, payment_status, fulfilment, created_at NULLS FIRST, order_id)
+    WHERE currency IS NOT NULL;
 CREATE INDEX orders_by_time ON orders (tenant_id, created_at, order_id)
     WHERE created_at IS NOT NULL;
 CREATE INDEX orders_changed ON orders (tenant_id, updated_at, created_at)
@@ -309,12 +315,10 @@ CREATE INDEX orders_rejected ON orders (tenant_id, updated_at, operation_id)
     WHERE status = 'rejected' AND given_up_at IS NULL;
 CREATE UNIQUE INDEX orders_tenant_id_channel_external_order_id_key ON orders (tenant_id, channel, external_order_id)
     WHERE channel IS NOT NULL;
-CREATE INDEX orders_to_ship ON orders (tenant_id, to_ship_since)
+CREATE INDEX orders_to_ship ON orders (tenant_id, to_ship_since, created_at, order_id)
     WHERE to_ship_since IS NOT NULL;
-CREATE INDEX orders_with_debt ON orders (tenant_id, payment_status, currency, debt)
+CREATE INDEX orders_with_debt ON orders (tenant_id, payment_status, currency, debt, created_at, order_id)
     WHERE debt <> 0;
-CREATE INDEX orders_with_rare_status ON orders (tenant_id, created_at, order_id)
-    WHERE status <> 'accepted' AND status <> 'confirmed';
 
 CREATE TABLE outbox (
     tenant_id           TEXT COLLATE "C" NOT NULL,
@@ -436,8 +440,14 @@ CREATE TABLE reservations (
     PRIMARY KEY (tenant_id, reservation_id),
     FOREIGN KEY (tenant_id, order_id) REFERENCES orders(tenant_id, order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
+CREATE INDEX reservations_by_expiry ON reservations (tenant_id, expires_at)
+    WHERE expires_at IS NOT NULL;
 CREATE INDEX reservations_by_order ON reservations (tenant_id, order_id)
     WHERE order_id IS NOT NULL;
+CREATE INDEX reservations_by_release ON reservations (tenant_id, released_at)
+    WHERE released_at IS NOT NULL;
+CREATE INDEX reservations_by_time ON reservations (tenant_id, created_at)
+    WHERE created_at IS NOT NULL;
 
 CREATE TABLE shipments (
     tenant_id            TEXT COLLATE "C" NOT NULL,

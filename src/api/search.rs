@@ -1,4 +1,4 @@
-//! Order search and keyset pagination, for the API and the desk.
+//! Search and keyset pagination, for the API and the desk.
 
 use chrono::NaiveDate;
 use diesel::dsl::sql;
@@ -6,7 +6,7 @@ use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Bool, Text, Timestamp};
 
 use crate::commands::SPECS;
-use crate::db::schema::{clients, operations, orders};
+use crate::db::schema::{self, clients, orders};
 use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::id::{ClientId, OperationId, OrderId, TenantId};
 use crate::idempotency::claim;
@@ -15,8 +15,15 @@ use crate::orders::rows::condition::Condition;
 use crate::orders::rows::order::dates::{self, Period};
 use crate::orders::rows::order::{Fulfilment, PaymentStatus, Status, debts, names};
 use crate::orders::rows::order_check::Verdict;
-use crate::orders::verdicts::{self, Checking, Window};
+use crate::orders::verdicts::{self, Checking};
 use crate::{after_cursor, on_db, up_to_cursor};
+
+mod by_state;
+mod candidates;
+pub mod operations;
+mod scan;
+
+use scan::List;
 
 pub use crate::orders::rows::order::names::Matches;
 
@@ -93,16 +100,13 @@ pub struct Page {
 /// The maximum total size of a page's stored documents, unless the page has only one order.
 const PAGE_BYTES: usize = 1024 * 1024;
 
-/// The maximum number of rows that one page scans when no index covers its filter.
-pub(crate) const MAX_SCANNED_ROWS: i64 = 50_000;
-
 /// A filter that matches fewer rows than this is resolved through its own index first, and the
 /// result is sorted afterwards. PostgreSQL's statistics span all tenants: if another tenant's rows
 /// make the filter look common, the planner scans the whole list, expecting to fill a page early.
-pub(crate) const SELECTIVE_LIMIT: i64 = 2_000;
+const SELECTIVE_LIMIT: i64 = 2_000;
 
 /// The result of a query limited to [`SELECTIVE_LIMIT`] rows, or `None` if it reached that limit.
-pub(crate) fn if_selective<Id>(ids: Vec<Id>) -> Option<Vec<Id>> {
+fn if_selective<Id>(ids: Vec<Id>) -> Option<Vec<Id>> {
     i64::try_from(ids.len())
         .is_ok_and(|count| count < SELECTIVE_LIMIT)
         .then_some(ids)
@@ -137,182 +141,25 @@ pub fn page(
     filter: &Filter,
     limit: i64,
 ) -> Result<Page, DbError> {
-    let channel = filter.channel.as_deref().unwrap_or_default();
-    let of_shop = filter
-        .external_order_id
-        .as_ref()
-        .map(|id| names::by_shop_id(db, tenant_id, channel, id))
-        .transpose()?;
-    let verdict = match filter.verdict {
-        Some(verdict) if verdicts::checking(db, tenant_id)? != Checking::Unsupported => {
-            Some(verdict)
-        }
-        Some(Verdict::NotChecked) | None => None,
-        Some(_) => return Ok(Page::default()),
-    };
-    let late_since = match filter.situation {
-        Some(Situation::Late) => Some(db.now()? - dates::LATE_AFTER),
-        _ => None,
-    };
-    let exceptions = exceptional_ids(db, tenant_id, filter)?;
-    let has_ids = filter.matches.as_ref().is_some_and(Matches::is_complete)
-        || of_shop.is_some()
-        || exceptions.is_some()
-        || matches!(
-            filter.situation,
-            Some(Situation::NeedsAttention | Situation::Waiting)
-        );
-    let lacks_index = filter.status.is_some()
-        || filter.matches.is_some()
-        || filter.situation.is_some()
-        || filter.currency.is_some()
-        || filter.placed.from.or(filter.placed.to).is_some()
-        || filter.payment.is_some()
-        || filter.debtor.is_some()
-        || filter.fulfilment.is_some()
-        || verdict.is_some();
-    let (changed, oldest_new) = match filter.changed_since {
-        Some(since) => match changed_ids(db, tenant_id, filter, since)? {
-            None if !has_ids => (None, oldest_created_since(db, tenant_id, filter, since)?),
-            changed => (changed, None),
-        },
-        None => (None, None),
-    };
-    let limit_of_scan = if (lacks_index || oldest_new.is_some()) && !has_ids {
-        scan_limit(db, tenant_id, filter)?
+    let mut filter = filter.clone();
+    if filter.verdict.is_some()
+        && verdicts::checking(db, tenant_id)? == Checking::Unsupported
+        && filter.verdict.take() != Some(Verdict::NotChecked)
+    {
+        return Ok(Page::default());
+    }
+
+    let mut search = Search::new(db, tenant_id, &filter, limit)?;
+    let after = filter.after.as_ref();
+    let (mut found, end) = if search.has_ids() || !search.has_unindexed_condition() {
+        (search.matches(db, after, None)?, None)
+    } else if let Some(candidates) = candidates::find(db, tenant_id, &filter, limit)? {
+        search.id_lists.push(candidates.ids);
+        (search.matches(db, after, None)?, candidates.end)
     } else {
-        None
+        search.scan(db, after, limit)?
     };
-    let end = (limit_of_scan.iter().chain(&oldest_new))
-        .max_by_key(|end| (end.created_at, &end.id))
-        .cloned();
-    let is_narrow = has_ids || filter.status.is_some() || filter.customer_id.is_some();
-    let unchecked = if verdict == Some(Verdict::NotChecked) && !is_narrow {
-        ids_without_agreement(db, tenant_id, filter, end.as_ref())?
-    } else {
-        None
-    };
-    // A list entry includes its shipments, so they count towards the size.
-    let bytes = sql::<BigInt>(
-        "octet_length(orders.document) + CASE orders.fulfilment WHEN 'open' THEN 0 ELSE (SELECT \
-         coalesce(sum(octet_length(shipments.document)), 0) FROM shipments WHERE shipments.order_id = orders.order_id \
-         AND shipments.tenant_id = ",
-    );
-    let bytes = bytes.bind::<Text, _>(tenant_id).sql(") END");
-    let mut found: Vec<(OrderId, db::Timestamp, i64)> = on_db!(db, |conn| {
-        let mut rows = orders::table
-            .filter(orders::tenant_id.eq(tenant_id))
-            .select((orders::order_id, orders::created_at, bytes))
-            .into_boxed();
-        after_cursor!(rows, &filter.after, (orders::created_at, orders::order_id));
-        up_to_cursor!(rows, &end, (orders::created_at, orders::order_id));
-        for ids in [&of_shop, &changed, &exceptions, &unchecked]
-            .into_iter()
-            .flatten()
-        {
-            rows = rows.filter(orders::order_id.eq_any(ids));
-        }
-        if let Some(matches) = &filter.matches {
-            let is_listed = orders::order_id.eq_any(&matches.ids);
-            rows = if matches.is_complete() {
-                rows.filter(is_listed)
-            } else {
-                rows.filter(is_listed.or(matches.has_common_value(tenant_id)))
-            };
-        }
-        let of_tenant = |query: &str| Condition {
-            sql: query.to_owned(),
-            values: vec![tenant_id.as_str(); query.matches('?').count()],
-        };
-        rows = match filter.situation {
-            Some(Situation::NeedsAttention) => rows.filter(of_tenant(NEEDS_ATTENTION)),
-            Some(Situation::Waiting) => rows.filter(of_tenant(WAITING)),
-            Some(Situation::Closed) => rows.filter(orders::given_up_at.is_not_null()),
-            Some(Situation::Late) | None => rows,
-        };
-        let times = [
-            ("orders.to_ship_since <= ", late_since),
-            (
-                "coalesce(orders.placed_at, orders.created_at) >= ",
-                filter.placed.from,
-            ),
-            (
-                "coalesce(orders.placed_at, orders.created_at) < ",
-                filter.placed.to,
-            ),
-        ];
-        for (comparison, time) in times {
-            if let Some(time) = time {
-                rows = rows.filter(sql::<Bool>(comparison).bind::<Timestamp, _>(time));
-            }
-        }
-        if let Some(currency) = &filter.currency {
-            rows = rows.filter(orders::currency.eq(currency));
-        }
-        if !has_ids && changed.is_none() && unchecked.is_none() {
-            rows = rows.filter(by_time());
-        }
-        if let Some(status) = filter.status {
-            // `|| ''` hides the column from PostgreSQL's statistics. Another tenant's rejected
-            // orders can skew them and cause a full table scan.
-            let is_common = matches!(status, Status::Accepted | Status::Confirmed);
-            let column = if is_common {
-                "orders.status = "
-            } else {
-                "orders.status || '' = "
-            };
-            rows = rows.filter(sql::<Bool>(column).bind::<Text, _>(status.as_str()));
-            rows = rows.filter(sql::<Bool>(partial_index_predicate(status)));
-        }
-        if let Some(payment) = filter.payment {
-            rows = rows.filter(orders::payment_status.eq(payment.as_str()));
-        }
-        if let Some(debtor) = filter.debtor {
-            rows = rows.filter(sql::<Bool>(debtor.predicate()));
-        }
-        if let Some(fulfilment) = filter.fulfilment {
-            rows = rows.filter(orders::fulfilment.eq(fulfilment.as_str()));
-        }
-        if let Some(verdict) = verdict {
-            let stored = sql::<Bool>(
-                "coalesce((SELECT verdict FROM order_checks WHERE order_checks.order_id = orders.order_id \
-                 AND order_checks.tenant_id = ",
-            );
-            rows = rows.filter(
-                stored
-                    .bind::<Text, _>(tenant_id)
-                    .sql("), 'not_checked') = ")
-                    .bind::<Text, _>(verdict),
-            );
-        }
-        if let Some(channel) = &filter.channel {
-            rows = rows.filter(orders::channel.eq(channel));
-        }
-        if let Some(customer_id) = &filter.customer_id {
-            rows = rows.filter(orders::customer_id.eq(customer_id));
-        }
-        if let Some(from) = filter.from {
-            rows = rows.filter(orders::created_at.ge(from));
-        }
-        if let Some(to) = filter.to {
-            rows = rows.filter(orders::created_at.lt(to));
-        }
-        if let Some(since) = filter.changed_since {
-            let is_changed = if oldest_new.is_some() {
-                CHANGED_IN_LIST_ORDER
-            } else {
-                CHANGED
-            };
-            rows = rows
-                .filter(sql::<Bool>(is_changed))
-                .filter(orders::updated_at.ge(since));
-        }
-        Unprepared(
-            rows.order((orders::created_at.desc(), orders::order_id.desc()))
-                .limit(limit + 1),
-        )
-        .load(conn)
-    })?;
+
     let mut bytes = 0;
     let fits = |(_, _, length): &&(OrderId, db::Timestamp, i64)| {
         let is_first = bytes == 0;
@@ -332,49 +179,241 @@ pub fn page(
     })
 }
 
-/// The ids of the orders with the difference, due amount or delay that the filter asks for, if there
-/// are fewer than [`SELECTIVE_LIMIT`]. They are found at any age, without a scan.
-fn exceptional_ids(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    filter: &Filter,
-) -> Result<Option<Vec<OrderId>>, DbError> {
-    if let Some(verdict @ (Verdict::Differs | Verdict::Accepted)) = filter.verdict {
-        let window = Window {
-            from: filter.from,
-            to: filter.to,
-            after: filter.after.clone(),
+/// What the queries for one page share.
+struct Search<'a> {
+    tenant_id: &'a TenantId,
+    filter: &'a Filter,
+    limit: i64,
+    /// A match is in each of these lists.
+    id_lists: Vec<Vec<OrderId>>,
+    late_since: Option<db::Timestamp>,
+    /// See [`oldest_created_since`].
+    oldest_new: Option<Cursor>,
+}
+
+impl<'a> Search<'a> {
+    fn new(
+        db: &mut Db,
+        tenant_id: &'a TenantId,
+        filter: &'a Filter,
+        limit: i64,
+    ) -> Result<Search<'a>, DbError> {
+        let mut search = Search {
+            tenant_id,
+            filter,
+            limit,
+            id_lists: Vec::new(),
+            late_since: None,
+            oldest_new: None,
         };
-        let found = verdicts::list(db, tenant_id, verdict, &window, SELECTIVE_LIMIT)?;
-        return Ok(if_selective(
-            found
-                .into_iter()
-                .map(|position| position.id.into())
-                .collect(),
-        ));
+
+        if let Some(id) = &filter.external_order_id {
+            let channel = filter.channel.as_deref().unwrap_or_default();
+            let of_shop = names::by_shop_id(db, tenant_id, channel, id)?;
+            search.id_lists.push(of_shop);
+        }
+        if filter.situation == Some(Situation::Late) {
+            search.late_since = Some(db.now()? - dates::LATE_AFTER);
+        }
+        if let Some(since) = filter.changed_since {
+            search
+                .id_lists
+                .extend(changed_ids(db, tenant_id, filter, since)?);
+            if !search.has_ids() {
+                search.oldest_new = oldest_created_since(db, tenant_id, filter, since)?;
+            }
+        }
+        Ok(search)
     }
-    if filter.situation == Some(Situation::Late) {
-        let now = db.now()?;
-        return Ok(if_selective(dates::late(
-            db,
-            tenant_id,
-            now,
-            SELECTIVE_LIMIT,
-        )?));
+
+    /// Whether the query looks its orders up by their ids.
+    fn has_ids(&self) -> bool {
+        !self.id_lists.is_empty()
+            || self
+                .filter
+                .matches
+                .as_ref()
+                .is_some_and(Matches::is_complete)
+            || matches!(
+                self.filter.situation,
+                Some(Situation::NeedsAttention | Situation::Waiting)
+            )
     }
-    if let Some(debtor) = filter.debtor {
-        let found = debts::orders_owed_by(db, tenant_id, debtor, SELECTIVE_LIMIT)?;
-        return Ok(if_selective(found));
+
+    /// Whether the query could read any number of orders that don't match.
+    fn has_unindexed_condition(&self) -> bool {
+        let filter = self.filter;
+        filter.status.is_some()
+            || filter.matches.is_some()
+            || filter.situation.is_some()
+            || filter.currency.is_some()
+            || filter.placed.from.or(filter.placed.to).is_some()
+            || filter.payment.is_some()
+            || filter.debtor.is_some()
+            || filter.fulfilment.is_some()
+            || filter.verdict.is_some()
+            || self.oldest_new.is_some()
     }
-    if let Some(status @ (PaymentStatus::RefundDue | PaymentStatus::PaymentDue)) = filter.payment {
-        return Ok(if_selective(debts::orders_with(
-            db,
-            tenant_id,
-            status,
-            SELECTIVE_LIMIT,
-        )?));
+}
+
+impl List for Search<'_> {
+    /// An order's id, its time of creation and its size.
+    type Entry = (OrderId, db::Timestamp, i64);
+
+    fn position(
+        &self,
+        db: &mut Db,
+        after: Option<&Cursor>,
+        rows: i64,
+    ) -> Result<Option<Cursor>, DbError> {
+        let found: Option<(db::Timestamp, String)> = on_db!(db, |conn| {
+            let mut list = orders::table
+                .filter(orders::tenant_id.eq(self.tenant_id))
+                .filter(orders::created_at.ge(self.filter.from.unwrap_or_default()))
+                .select((orders::created_at, orders::order_id))
+                .into_boxed();
+            if let Some(to) = self.filter.to {
+                list = list.filter(orders::created_at.lt(to));
+            }
+            after_cursor!(list, after, (orders::created_at, orders::order_id));
+            let newest_first = (orders::created_at.desc(), orders::order_id.desc());
+            list.order(newest_first)
+                .offset(rows - 1)
+                .first(conn)
+                .optional()
+        })?;
+        Ok(found.map(Cursor::from).max(self.oldest_new.clone()))
     }
-    Ok(None)
+
+    fn matches(
+        &self,
+        db: &mut Db,
+        after: Option<&Cursor>,
+        end: Option<&Cursor>,
+    ) -> Result<Vec<Self::Entry>, DbError> {
+        let (tenant_id, filter) = (self.tenant_id, self.filter);
+        let is_narrow = self.has_ids() || filter.customer_id.is_some();
+        let unchecked = if filter.verdict == Some(Verdict::NotChecked) && !is_narrow {
+            ids_without_agreement(db, tenant_id, filter, after, end)?
+        } else {
+            None
+        };
+
+        // A list entry includes its shipments, so they count towards the size.
+        let bytes = sql::<BigInt>(
+            "octet_length(orders.document) + CASE orders.fulfilment WHEN 'open' THEN 0 ELSE (SELECT \
+             coalesce(sum(octet_length(shipments.document)), 0) FROM shipments WHERE shipments.order_id = orders.order_id \
+             AND shipments.tenant_id = ",
+        );
+        let bytes = bytes.bind::<Text, _>(tenant_id).sql(") END");
+        Ok(on_db!(db, |conn| {
+            let mut rows = orders::table
+                .filter(orders::tenant_id.eq(tenant_id))
+                .select((orders::order_id, orders::created_at, bytes))
+                .into_boxed();
+            after_cursor!(rows, after, (orders::created_at, orders::order_id));
+            up_to_cursor!(rows, end, (orders::created_at, orders::order_id));
+            for ids in self.id_lists.iter().chain(&unchecked) {
+                rows = rows.filter(orders::order_id.eq_any(ids));
+            }
+            if let Some(matches) = &filter.matches {
+                let is_listed = orders::order_id.eq_any(&matches.ids);
+                rows = if matches.is_complete() {
+                    rows.filter(is_listed)
+                } else {
+                    rows.filter(is_listed.or(matches.has_common_value(tenant_id)))
+                };
+            }
+            let of_tenant = |query: &str| Condition {
+                sql: query.to_owned(),
+                values: vec![tenant_id.as_str(); query.matches('?').count()],
+            };
+            rows = match filter.situation {
+                Some(Situation::NeedsAttention) => rows.filter(of_tenant(NEEDS_ATTENTION)),
+                Some(Situation::Waiting) => rows.filter(of_tenant(WAITING)),
+                Some(Situation::Closed) => rows.filter(orders::given_up_at.is_not_null()),
+                Some(Situation::Late) | None => rows,
+            };
+            let times = [
+                // `coalesce` keeps the planner from `orders_to_ship`.
+                (
+                    "coalesce(orders.to_ship_since, '9999-12-31') <= ",
+                    self.late_since,
+                ),
+                (
+                    "coalesce(orders.placed_at, orders.created_at) >= ",
+                    filter.placed.from,
+                ),
+                (
+                    "coalesce(orders.placed_at, orders.created_at) < ",
+                    filter.placed.to,
+                ),
+            ];
+            for (comparison, time) in times {
+                if let Some(time) = time {
+                    rows = rows.filter(sql::<Bool>(comparison).bind::<Timestamp, _>(time));
+                }
+            }
+            if !self.has_ids() && unchecked.is_none() {
+                rows = rows.filter(by_time());
+            }
+            let state = [
+                ("currency", filter.currency.as_deref()),
+                ("status", filter.status.map(Status::as_str)),
+                ("payment_status", filter.payment.map(PaymentStatus::as_str)),
+                ("fulfilment", filter.fulfilment.map(Fulfilment::as_str)),
+            ];
+            for (column, value) in state {
+                if let Some(value) = value {
+                    // `|| ''` keeps the planner from `orders_by_state`, which isn't in the list's order.
+                    let comparison = format!("orders.{column} || '' = ");
+                    rows = rows.filter(sql::<Bool>(&comparison).bind::<Text, _>(value));
+                }
+            }
+            if let Some(debtor) = filter.debtor {
+                rows = rows.filter(sql::<Bool>(debtor.predicate()));
+            }
+            if let Some(verdict) = filter.verdict {
+                let stored = sql::<Bool>(
+                    "coalesce((SELECT verdict FROM order_checks WHERE order_checks.order_id = orders.order_id \
+                     AND order_checks.tenant_id = ",
+                );
+                rows = rows.filter(
+                    stored
+                        .bind::<Text, _>(tenant_id)
+                        .sql("), 'not_checked') = ")
+                        .bind::<Text, _>(verdict),
+                );
+            }
+            if let Some(channel) = &filter.channel {
+                rows = rows.filter(orders::channel.eq(channel));
+            }
+            if let Some(customer_id) = &filter.customer_id {
+                rows = rows.filter(orders::customer_id.eq(customer_id));
+            }
+            if let Some(from) = filter.from {
+                rows = rows.filter(orders::created_at.ge(from));
+            }
+            if let Some(to) = filter.to {
+                rows = rows.filter(orders::created_at.lt(to));
+            }
+            if let Some(since) = filter.changed_since {
+                let is_changed = if self.oldest_new.is_some() || self.has_ids() {
+                    CHANGED_IN_LIST_ORDER
+                } else {
+                    CHANGED
+                };
+                rows = rows
+                    .filter(sql::<Bool>(is_changed))
+                    .filter(orders::updated_at.ge(since));
+            }
+            Unprepared(
+                rows.order((orders::created_at.desc(), orders::order_id.desc()))
+                    .limit(self.limit + 1),
+            )
+            .load(conn)
+        })?)
+    }
 }
 
 /// The ids of the orders from the cursor on that were updated at or after `since`, if there are
@@ -422,7 +461,7 @@ fn oldest_created_since(
             .first(conn)
             .optional()
     })?;
-    Ok(found.map(|(created_at, id)| Cursor { created_at, id }))
+    Ok(found.map(Cursor::from))
 }
 
 /// An order that was never checked has no row in `order_checks`, so no index lists it. This merges
@@ -440,23 +479,23 @@ struct Found {
     order_id: OrderId,
 }
 
-/// The ids of the orders between the cursor and `end` that aren't known to agree with the ERP, if
+/// The ids of the orders between `after` and `end` that aren't known to agree with the ERP, if
 /// there are fewer than [`SELECTIVE_LIMIT`].
 fn ids_without_agreement(
     db: &mut Db,
     tenant_id: &TenantId,
     filter: &Filter,
+    after: Option<&Cursor>,
     end: Option<&Cursor>,
 ) -> Result<Option<Vec<OrderId>>, DbError> {
     let oldest = filter.from.max(end.map(|end| end.created_at));
-    let cursor = filter.after.as_ref().map(|after| after.created_at);
-    let last_day = NaiveDate::from_ymd_opt(9999, 12, 31).map(db::Timestamp::from);
-    let newest = [cursor, filter.to, last_day].into_iter().flatten().min();
+    let cursor = after.map(|after| after.created_at);
+    let newest = [cursor, filter.to].into_iter().flatten().min();
 
     let found: Vec<Found> = on_db!(db, |conn| diesel::sql_query(WITHOUT_AGREEMENT)
         .bind::<Text, _>(tenant_id)
         .bind::<Timestamp, _>(oldest.unwrap_or_default())
-        .bind::<Timestamp, _>(newest.unwrap_or_default())
+        .bind::<Timestamp, _>(newest.unwrap_or_else(end_of_time))
         .bind::<BigInt, _>(SELECTIVE_LIMIT)
         .load(conn))?;
     Ok(if_selective(
@@ -464,48 +503,17 @@ fn ids_without_agreement(
     ))
 }
 
-/// The row at which a filter stops scanning, or `None` if the list ends before it.
-fn scan_limit(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    filter: &Filter,
-) -> Result<Option<Cursor>, DbError> {
-    let found: Option<(db::Timestamp, String)> = on_db!(db, |conn| {
-        let mut rows = orders::table
-            .filter(orders::tenant_id.eq(tenant_id))
-            .filter(by_time())
-            .select((orders::created_at, orders::order_id))
-            .into_boxed();
-        if let Some(status) = filter.status {
-            rows = rows.filter(sql::<Bool>(partial_index_predicate(status)));
-        }
-        if let Some(to) = filter.to {
-            rows = rows.filter(orders::created_at.lt(to));
-        }
-        after_cursor!(rows, &filter.after, (orders::created_at, orders::order_id));
-        let newest_first = (orders::created_at.desc(), orders::order_id.desc());
-        rows.order(newest_first)
-            .offset(MAX_SCANNED_ROWS - 1)
-            .limit(1)
-            .first(conn)
-            .optional()
-    })?;
-    let end = found.map(|(created_at, id)| Cursor { created_at, id });
-    Ok(end.filter(|end| filter.from.is_none_or(|from| from <= end.created_at)))
+/// A time after that of every order.
+fn end_of_time() -> db::Timestamp {
+    NaiveDate::from_ymd_opt(9999, 12, 31)
+        .unwrap_or_default()
+        .into()
 }
 
 /// Always true. PostgreSQL uses the partial indexes `orders_by_time` and `orders_by_channel` only
 /// for a query that compares `created_at`.
 fn by_time() -> diesel::dsl::GtEq<orders::created_at, db::Timestamp> {
     orders::created_at.ge(db::Timestamp::default())
-}
-
-/// The predicate of the partial index `orders_with_rare_status`, if that index covers `status`.
-fn partial_index_predicate(status: Status) -> &'static str {
-    match status {
-        Status::Accepted | Status::Confirmed => "1 = 1",
-        _ => "orders.status <> 'accepted' AND orders.status <> 'confirmed'",
-    }
 }
 
 /// The orders that have each word of `term` in their names, or `term` as a whole value: an id,
@@ -549,12 +557,12 @@ fn of_operations(
     let mut operation_ids: Vec<OperationId> = clients.iter().flat_map(of_key).collect();
     operation_ids.push(term.into());
     let found: Vec<Option<OrderId>> = on_db!(db, |conn| Unprepared(
-        operations::table
-            .filter(operations::tenant_id.eq(tenant_id))
-            .filter(operations::operation_id.eq_any(operation_ids))
-            .filter(operations::client_id.eq_any(clients))
+        schema::operations::table
+            .filter(schema::operations::tenant_id.eq(tenant_id))
+            .filter(schema::operations::operation_id.eq_any(operation_ids))
+            .filter(schema::operations::client_id.eq_any(clients))
             .filter(retained())
-            .select(operations::order_id)
+            .select(schema::operations::order_id)
     )
     .load(conn))?;
     Ok(found.into_iter().flatten().collect())

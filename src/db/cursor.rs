@@ -4,13 +4,19 @@ use chrono::{DateTime, Datelike};
 
 use super::Timestamp;
 
-/// The position after the last entry of the previous page.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The position after the last entry of the previous page. A greater one is nearer to the start.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cursor {
     /// When that entry was created.
     pub created_at: Timestamp,
     /// The id of that entry, which breaks ties.
     pub id: String,
+}
+
+impl From<(Timestamp, String)> for Cursor {
+    fn from((created_at, id): (Timestamp, String)) -> Cursor {
+        Cursor { created_at, id }
+    }
 }
 
 impl Cursor {

@@ -4,11 +4,12 @@ use std::slice;
 
 use connector::Failure;
 use diesel::prelude::*;
+use diesel::sql_types::Text;
 
 use super::rows::order;
 use super::transition::{self, Transition};
 use crate::connections::connection::Destination;
-use crate::db::schema::{orders, outbox};
+use crate::db::schema::outbox;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::{MessageId, OperationId, OrderId, TenantId};
 use crate::idempotency::Retention;
@@ -17,7 +18,8 @@ use crate::outbox::attempt::{self, Ending};
 use crate::outbox::{Kind, State};
 
 /// A message that is waiting, in flight, or a dead letter.
-#[derive(Debug, Queryable)]
+#[derive(Debug, QueryableByName)]
+#[diesel(table_name = outbox)]
 pub struct OpenMessage {
     message_id: MessageId,
     operation_id: OperationId,
@@ -28,35 +30,32 @@ pub struct OpenMessage {
     /// When it was queued.
     pub created_at: Timestamp,
     /// The reference of its order, such as `web/1042`.
+    #[diesel(sql_type = Text)]
     pub order_reference: String,
 }
 
-/// The open messages to a shop, sorted by order id. Dead letters have no index, so this reads all of
-/// the tenant's messages.
+/// Dead letters have no index, so they are found through their operations.
+const OPEN: &str = "\
+    SELECT m.message_id, m.operation_id, m.order_id, m.trace_id, m.kind, m.created_at, \
+    o.reference AS order_reference FROM ( \
+        SELECT tenant_id, message_id FROM outbox \
+        WHERE tenant_id = $1 AND destination = $2 AND state IN ('waiting', 'leased') \
+        UNION ALL SELECT d.tenant_id, d.message_id FROM operations AS p CROSS JOIN outbox AS d \
+        WHERE p.tenant_id = $1 AND p.status = 'unresolved' AND d.tenant_id = p.tenant_id \
+        AND d.operation_id = p.operation_id AND d.destination = $2 AND d.state = 'dead_letter' \
+    ) AS unsent CROSS JOIN outbox AS m CROSS JOIN orders AS o \
+    WHERE m.tenant_id = $1 AND m.tenant_id = unsent.tenant_id AND m.message_id = unsent.message_id \
+    AND o.tenant_id = m.tenant_id AND o.order_id = m.order_id ORDER BY m.order_id, m.position";
+
+/// The open messages to a shop, sorted by order id.
 pub fn open(
     db: &mut Db,
     tenant_id: &TenantId,
     shop: Destination,
 ) -> Result<Vec<OpenMessage>, DbError> {
-    let its_order = orders::tenant_id
-        .eq(outbox::tenant_id)
-        .and(orders::order_id.eq(outbox::order_id));
-
-    Ok(on_db!(db, |conn| outbox::table
-        .inner_join(orders::table.on(its_order))
-        .filter(outbox::tenant_id.eq(tenant_id))
-        .filter(outbox::destination.eq(shop))
-        .filter(outbox::state.eq_any(State::open()))
-        .order((outbox::order_id, outbox::position))
-        .select((
-            outbox::message_id,
-            outbox::operation_id,
-            outbox::order_id,
-            outbox::trace_id,
-            outbox::kind,
-            outbox::created_at,
-            orders::reference,
-        ))
+    Ok(on_db!(db, |conn| diesel::sql_query(OPEN)
+        .bind::<Text, _>(tenant_id)
+        .bind::<Text, _>(shop)
         .load(conn))?)
 }
 

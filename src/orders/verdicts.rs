@@ -113,7 +113,7 @@ pub struct Window {
 }
 
 /// The creation time and the id of up to `limit` orders in `window` that have this verdict, newest
-/// first. An order without a stored comparison is left out.
+/// first.
 pub fn list(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -125,7 +125,6 @@ pub fn list(
         let mut rows = order_checks::table
             .filter(order_checks::tenant_id.eq(tenant_id))
             .filter(order_checks::verdict.eq(verdict))
-            .filter(order_checks::comparison.is_not_null())
             .select((order_checks::ordered_at, order_checks::order_id))
             .into_boxed();
 
@@ -148,10 +147,7 @@ pub fn list(
         Unprepared(rows.order(newest_first).limit(limit)).load(conn)
     })?;
 
-    Ok(found
-        .into_iter()
-        .map(|(created_at, id)| Cursor { created_at, id })
-        .collect())
+    Ok(found.into_iter().map(Cursor::from).collect())
 }
 
 /// How many orders have each verdict. An order with a difference counts at any age. Any other order

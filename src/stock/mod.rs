@@ -37,7 +37,7 @@ const MAX_NAMED: usize = 1_000;
 
 /// The stock level of one SKU.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Level {
+pub struct Level {
     /// The stock keeping unit.
     pub sku: String,
     /// The quantity in the warehouse, or the ERP's figure.
@@ -93,13 +93,14 @@ const CHANGED: &str = "\
         SELECT order_id FROM orders WHERE tenant_id = $1 AND created_at >= $3 \
         UNION ALL SELECT order_id FROM orders WHERE tenant_id = $1 AND version > 1 AND updated_at >= $3))) \
     OR sku IN (SELECT sku FROM reservation_lines WHERE tenant_id = $1 AND reservation_id IN ( \
-        SELECT reservation_id FROM reservations WHERE tenant_id = $1 \
-        AND (created_at >= $3 OR released_at >= $3 OR expires_at BETWEEN $3 AND $4))) \
+        SELECT reservation_id FROM reservations WHERE tenant_id = $1 AND created_at >= $3 \
+        UNION ALL SELECT reservation_id FROM reservations WHERE tenant_id = $1 AND released_at >= $3 \
+        UNION ALL SELECT reservation_id FROM reservations WHERE tenant_id = $1 AND expires_at BETWEEN $3 AND $4)) \
     ) ORDER BY sku LIMIT $5";
 
 /// Up to `limit` levels after the SKU `after`, in byte order. With `changed_since`, only those that
 /// may have changed from then on.
-pub(crate) fn list(
+pub fn list(
     db: &mut Db,
     tenant_id: &TenantId,
     changed_since: Option<db::Timestamp>,

@@ -99,7 +99,7 @@ impl ShopRemoval<'_> {
         })
     }
 
-    /// Reads all of the tenant's messages, so it must not run in a transaction that writes.
+    /// A backlog can be large, so this must not run in a transaction that writes.
     fn backlog(self, db: &mut Db, destination: Destination) -> Result<Backlog, DbError> {
         let events = match shop::find_including_removed(db, self.tenant_id, self.channel)? {
             Some(shop) => events::pending(db, &shop)?,

@@ -273,16 +273,6 @@ impl Query {
     }
 }
 
-/// Adds `column = value` to the boxed query `rows` if `value` is `Some`.
-macro_rules! narrow {
-    ($rows:ident, $column:expr, $value:expr) => {
-        if let Some(value) = $value {
-            $rows = $rows.filter($column.eq(value));
-        }
-    };
-}
-pub(in crate::api) use narrow;
-
 #[cfg(test)]
 mod tests {
     use actix_web::test::TestRequest;

@@ -1,9 +1,6 @@
 //! `GET /v1/operations`: a filtered page of operations.
 
 use actix_web::HttpResponse;
-use diesel::dsl::sql;
-use diesel::prelude::*;
-use diesel::sql_types::Bool;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -11,16 +8,14 @@ use super::view::{OperationView, operation_example};
 use super::{READ_ALL_SCOPE, stored};
 use crate::api::annotations::errors::error_responses;
 use crate::api::http::error::ApiError;
-use crate::api::http::page::{self, Parameter, Query, Values, narrow, query_parameters};
+use crate::api::http::page::{self, Parameter, Query, Values, query_parameters};
 use crate::api::http::reader::{Reader, json_response, to_json};
-use crate::api::search::{MAX_SCANNED_ROWS, SELECTIVE_LIMIT, if_selective};
-use crate::db::schema::operations;
-use crate::db::{self, Cursor, Db, DbError, Unprepared};
+use crate::api::search;
+use crate::api::search::operations::Filter;
+use crate::db::{Cursor, Db, DbError};
 use crate::id::{ClientId, OperationId, TenantId};
 use crate::idempotency::claim;
-use crate::idempotency::operation::{Status, retained};
-use crate::issues::dead_letters::UNRESOLVED;
-use crate::{after_cursor, on_db, up_to_cursor};
+use crate::idempotency::operation::Status;
 
 /// List operations, or find one by idempotency key
 ///
@@ -119,107 +114,20 @@ fn read_page(
     operation_id: Option<&OperationId>,
     query: &Query,
 ) -> Result<Page, DbError> {
-    let is_unresolved = query.text("status") == Some(Status::Unresolved.as_str());
-    let has_index = is_unresolved || operation_id.is_some();
-    let is_search =
-        client_id.is_some() || query.text("command").is_some() || query.text("status").is_some();
-    let end = if is_search && !has_index {
-        scan_limit(db, tenant_id, query)?
-    } else {
-        None
+    let filter = Filter {
+        client_id,
+        operation_id,
+        command: query.text("command"),
+        status: query.text("status").and_then(Status::from_text),
+        order_id: query.text("orderId"),
     };
-    let selected = if is_unresolved {
-        unresolved_ids(db, tenant_id)?
-    } else {
-        None
-    };
-    let mut matches = on_db!(&mut *db, |conn| {
-        let mut rows = operations::table
-            .filter(operations::tenant_id.eq(tenant_id))
-            .filter(retained())
-            .filter(by_time())
-            .select((operations::created_at, operations::operation_id))
-            .into_boxed();
-        after_cursor!(
-            rows,
-            query.cursor(),
-            (operations::created_at, operations::operation_id)
-        );
-        up_to_cursor!(
-            rows,
-            &end,
-            (operations::created_at, operations::operation_id)
-        );
-        if is_unresolved {
-            rows = rows.filter(sql::<Bool>(UNRESOLVED));
-        }
-        if let Some(ids) = &selected {
-            rows = rows.filter(operations::operation_id.eq_any(ids));
-        }
-        narrow!(rows, operations::client_id, client_id);
-        narrow!(rows, operations::operation_id, operation_id);
-        narrow!(rows, operations::command, query.text("command"));
-        narrow!(rows, operations::status, query.text("status"));
-        narrow!(rows, operations::order_id, query.text("orderId"));
-        let newest_first = (
-            operations::created_at.desc(),
-            operations::operation_id.desc(),
-        );
-        Unprepared(rows.order(newest_first).limit(query.limit() + 1))
-            .load::<(db::Timestamp, OperationId)>(conn)
-    })?;
-    let next_cursor = query
-        .truncate(&mut matches, |(created_at, id)| Cursor {
-            created_at: *created_at,
-            id: id.to_string(),
-        })
-        .or(end.as_ref().map(Cursor::encode));
+    let cursor = query.cursor();
+    let (ids, next) =
+        search::operations::page(db, tenant_id, filter, cursor.as_ref(), query.limit())?;
 
-    let ids: Vec<&OperationId> = matches.iter().map(|(_, id)| id).collect();
-    let operations = stored::find_all(db, tenant_id, &ids)?;
+    let operations = stored::find_all(db, tenant_id, &ids.iter().collect::<Vec<_>>())?;
     Ok(Page {
         operations: operations.into_iter().map(OperationView::from).collect(),
-        next_cursor,
+        next_cursor: next.as_ref().map(Cursor::encode),
     })
-}
-
-/// Always true. PostgreSQL uses the partial index `operations_by_time` only for a query that
-/// compares `created_at`.
-fn by_time() -> diesel::dsl::GtEq<operations::created_at, db::Timestamp> {
-    operations::created_at.ge(db::Timestamp::default())
-}
-
-/// The ids of the unresolved operations, if there are fewer than [`SELECTIVE_LIMIT`].
-fn unresolved_ids(db: &mut Db, tenant_id: &TenantId) -> Result<Option<Vec<OperationId>>, DbError> {
-    let found = on_db!(db, |conn| operations::table
-        .filter(operations::tenant_id.eq(tenant_id))
-        .filter(sql::<Bool>(UNRESOLVED))
-        .select(operations::operation_id)
-        .order(operations::updated_at)
-        .limit(SELECTIVE_LIMIT)
-        .load(conn))?;
-    Ok(if_selective(found))
-}
-
-/// The row at which an unindexed search stops scanning, or `None` if the list ends before it.
-fn scan_limit(db: &mut Db, tenant_id: &TenantId, query: &Query) -> Result<Option<Cursor>, DbError> {
-    let created_at = operations::created_at;
-    let id = operations::operation_id;
-    let found = on_db!(db, |conn| {
-        let mut rows = operations::table
-            .filter(operations::tenant_id.eq(tenant_id))
-            .filter(by_time())
-            .select((created_at, id))
-            .into_boxed();
-        after_cursor!(rows, query.cursor(), (created_at, id));
-        narrow!(rows, operations::order_id, query.text("orderId"));
-        let last = rows
-            .order((created_at.desc(), id.desc()))
-            .offset(MAX_SCANNED_ROWS - 1)
-            .limit(1);
-        Unprepared(last)
-            .get_result::<(db::Timestamp, String)>(conn)
-            .optional()
-    })?;
-    Ok(found.map(|(created_at, id)| Cursor { created_at, id }))
 }

@@ -8,5 +8,6 @@ mod headers;
 mod operations;
 mod order_of_checks;
 mod polling;
+mod rare_filters;
 mod search;
 mod server_errors;

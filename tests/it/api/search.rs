@@ -35,13 +35,13 @@ fn large_order(number: u32) -> Value {
 }
 
 /// So many orders of now, past the service: `ord_1` and so on.
-fn orders_by_hand(database: &Database, count: u32) {
+pub(super) fn orders_by_hand(database: &Database, count: u32) {
     let now = clock_plus(database, 0);
     database.execute(&format!(
         "WITH RECURSIVE n (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM n WHERE n < {count}) \
          INSERT INTO orders (tenant_id, order_id, client_id, operation_id, channel, customer_id, currency, status, reference, \
-         paid_amount, document, version, created_at, updated_at) SELECT 'acme', 'ord_' || n, 'shop', 'op_' || n, '', 'cus_' || n, \
-         'EUR', 'accepted', '', '0', '{{\"currency\":\"EUR\"}}', 1, {now}, {now} FROM n"
+         payment_status, paid_amount, document, version, created_at, updated_at) SELECT 'acme', 'ord_' || n, 'shop', 'op_' || n, '', 'cus_' || n, \
+         'EUR', 'accepted', '', 'unpaid', '0', '{{\"currency\":\"EUR\"}}', 1, {now}, {now} FROM n"
     ));
 }
 
@@ -520,16 +520,16 @@ async fn a_status_filter_scans_a_bounded_number_of_orders_in_matrix(world: World
     );
     world
         .database()
-        .execute("UPDATE orders SET status = 'cancelled' WHERE status = 'accepted'");
-    let shop = world.shop();
+        .execute("UPDATE orders SET status = 'accepted' WHERE status = 'rejected'");
     let first = shop
-        .get("/v1/orders?status=rejected")
+        .get("/v1/orders?status=accepted&channel=web")
         .await
         .expect(200)
         .json();
     assert_eq!(first["orders"], json!([]));
     let rest = [
-        ("status", "rejected"),
+        ("status", "accepted"),
+        ("channel", "web"),
         (
             "cursor",
             first["nextCursor"].as_str().expect("there is more"),
@@ -594,7 +594,7 @@ async fn changed_since_uses_an_index(world: World) {
 }
 
 /// Every page of a list, as one.
-fn all_pages(database: &Database, mut filter: search::Filter) -> Vec<String> {
+pub(super) fn all_pages(database: &Database, mut filter: search::Filter) -> Vec<String> {
     let mut db = crate::server::retention::connect(database);
     let mut ids = Vec::new();
     loop {
@@ -607,7 +607,7 @@ fn all_pages(database: &Database, mut filter: search::Filter) -> Vec<String> {
     }
 }
 
-fn newest_first(world: &World, condition: &str) -> Vec<String> {
+pub(super) fn newest_first(world: &World, condition: &str) -> Vec<String> {
     let rows = world.rows(&format!(
         "SELECT order_id FROM orders WHERE {condition} ORDER BY created_at DESC, order_id DESC"
     ));
@@ -688,8 +688,13 @@ async fn an_operation_filter_scans_a_bounded_number_of_rows_in_matrix(world: Wor
         .post("/v1/orders", "old", &order(0))
         .await
         .expect(201);
-    world.database().execute("UPDATE operations SET status = 'unresolved', command = 'orders.put', created_at = '2020-01-01 00:00:00'");
+    world
+        .database()
+        .execute("UPDATE operations SET status = 'unresolved', created_at = '2020-01-01 00:00:00'");
     crate::server::retention::seed(world.database(), "k", 50_000, 3_600, 3_600);
+    world
+        .database()
+        .execute("UPDATE operations SET command = 'orders.put' WHERE status = 'succeeded'");
     let shop = world.shop();
     let page = async |query: &str| {
         shop.get(&format!("/v1/operations?{query}"))
@@ -697,10 +702,10 @@ async fn an_operation_filter_scans_a_bounded_number_of_rows_in_matrix(world: Wor
             .expect(200)
             .json()
     };
-    let first = page("command=orders.put").await;
+    let first = page("command=orders.create").await;
     assert_eq!(first["operations"], json!([]));
     let rest = page(&format!(
-        "command=orders.put&cursor={}",
+        "command=orders.create&cursor={}",
         text(&first["nextCursor"])
     ))
     .await;
@@ -714,7 +719,7 @@ async fn an_operation_filter_scans_a_bounded_number_of_rows_in_matrix(world: Wor
         "an index finds unresolved operations directly"
     );
     let order_id = text(&rest["operations"][0]["orderId"]);
-    let of_order = format!("command=orders.put&orderId={order_id}");
+    let of_order = format!("command=orders.create&orderId={order_id}");
     assert_eq!(
         page(&of_order).await,
         rest,

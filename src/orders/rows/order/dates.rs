@@ -9,8 +9,8 @@ use model::order::Order;
 
 use super::OrderRow;
 use crate::db::schema::order_dates;
-use crate::db::{Db, DbError, Timestamp};
-use crate::id::{OrderId, TenantId};
+use crate::db::{Cursor, Db, DbError, Timestamp};
+use crate::id::TenantId;
 use crate::on_db;
 use crate::orders::rows::payment::{Payment, standing_payments};
 
@@ -143,18 +143,19 @@ pub fn count_late(db: &mut Db, tenant_id: &TenantId, now: Timestamp) -> Result<i
         .get_result(conn))?)
 }
 
-/// Up to `limit` orders that are late at `now`.
+/// The list positions of up to `limit` orders that are late at `now`, unsorted.
 pub(crate) fn late(
     db: &mut Db,
     tenant_id: &TenantId,
     now: Timestamp,
     limit: i64,
-) -> Result<Vec<OrderId>, DbError> {
-    Ok(on_db!(db, |conn| order_dates::table
+) -> Result<Vec<Cursor>, DbError> {
+    let found: Vec<(Timestamp, String)> = on_db!(db, |conn| order_dates::table
         .filter(order_dates::tenant_id.eq(tenant_id))
         .filter(order_dates::to_ship_since.le(now - LATE_AFTER))
         .order(order_dates::to_ship_since)
-        .select(order_dates::order_id)
+        .select((order_dates::created_at, order_dates::order_id))
         .limit(limit)
-        .load(conn))?)
+        .load(conn))?;
+    Ok(found.into_iter().map(Cursor::from).collect())
 }

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use diesel::dsl::sql;
 use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Bool};
-use ledger::{Ledger, PaymentStatus};
+use ledger::Ledger;
 use model::money::Currency;
 use rust_decimal::Decimal;
 
 use crate::db::schema::orders;
-use crate::db::{Db, DbError};
+use crate::db::{Cursor, Db, DbError, Timestamp};
 use crate::id::{OrderId, TenantId};
 use crate::on_db;
 
@@ -75,23 +75,6 @@ pub(crate) fn needs_backfill(db: &mut Db, tenant_id: &TenantId) -> Result<bool, 
     Ok(found.is_some())
 }
 
-/// Up to `limit` orders that have a debt and this status.
-pub(crate) fn orders_with(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    status: PaymentStatus,
-    limit: i64,
-) -> Result<Vec<OrderId>, DbError> {
-    Ok(on_db!(db, |conn| orders::table
-        .filter(orders::tenant_id.eq(tenant_id))
-        .filter(sql::<Bool>(HAS_DEBT))
-        .filter(orders::payment_status.eq(status.as_str()))
-        .order(orders::currency)
-        .select(orders::order_id)
-        .limit(limit)
-        .load(conn))?)
-}
-
 /// Who owes the debt of an order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Debtor {
@@ -102,31 +85,33 @@ pub enum Debtor {
 }
 
 impl Debtor {
-    /// The SQL condition for the orders of this debtor. It includes that of `orders_with_debt`.
+    /// The SQL condition for the orders of this debtor. No index matches it, so a list that has
+    /// it is read in its own order.
     #[must_use]
     pub(crate) fn predicate(self) -> &'static str {
         match self {
-            Debtor::Shop => "orders.debt <> 0 AND orders.debt > 0",
-            Debtor::Customer => "orders.debt <> 0 AND orders.debt < 0",
+            Debtor::Shop => "orders.debt + 0 > 0",
+            Debtor::Customer => "orders.debt + 0 < 0",
         }
     }
 }
 
-/// Up to `limit` orders for which this debtor owes money.
-pub(crate) fn orders_owed_by(
+/// The list positions of up to `limit` orders whose customers owe money, unsorted.
+pub(crate) fn owed_by_customers(
     db: &mut Db,
     tenant_id: &TenantId,
-    debtor: Debtor,
     limit: i64,
-) -> Result<Vec<OrderId>, DbError> {
-    Ok(on_db!(db, |conn| orders::table
+) -> Result<Vec<Cursor>, DbError> {
+    let found: Vec<(Timestamp, String)> = on_db!(db, |conn| orders::table
         .filter(orders::tenant_id.eq(tenant_id))
-        .filter(sql::<Bool>(debtor.predicate()))
+        .filter(sql::<Bool>(HAS_DEBT))
+        .filter(orders::debt.lt(0))
         // The sort order keeps PostgreSQL on `orders_with_debt`.
         .order((orders::payment_status, orders::currency))
-        .select(orders::order_id)
+        .select((orders::created_at, orders::order_id))
         .limit(limit)
-        .load(conn))?)
+        .load(conn))?;
+    Ok(found.into_iter().map(Cursor::from).collect())
 }
 
 /// What is owed in one currency. Neither sum is negative.
