@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use connector::erp::mapping::Mappings;
-use connector::stock::{Figure, Figures};
+use connector::stock::{Claim, Figure, Figures, Stock};
 use diesel::prelude::*;
 use rust_decimal::Decimal;
 
@@ -13,30 +13,36 @@ use crate::db::{self, Db, DbError};
 use crate::id::TenantId;
 use crate::on_db;
 
-/// By the ERP's product code, what has to be subtracted from figures that are read after `now`: the
-/// pending and the reserved quantities. The caller should hold a snapshot.
+/// What has to be subtracted from a stock that is read after `now`: the pending and the reserved
+/// quantities. The caller should hold a snapshot.
 pub fn claims(
     db: &mut Db,
     tenant_id: &TenantId,
     mappings: &Mappings,
     now: db::Timestamp,
-) -> Result<BTreeMap<String, Decimal>, DbError> {
-    let mut claims = BTreeMap::<String, Decimal>::new();
+) -> Result<Vec<Claim>, DbError> {
+    let mut claims = Vec::new();
     for line in pending::lines(db, tenant_id, now)? {
-        if let Some(code) = mappings.code_of_line(&line) {
-            *claims.entry(code.to_owned()).or_default() += line.qty;
-        }
+        claims.extend(mappings.code_of_line(&line).map(|code| Claim {
+            code: code.to_owned(),
+            qty: line.qty,
+            unit: Some(line.unit.clone()),
+        }));
     }
     for (sku, qty) in reserved(db, tenant_id, None, now)? {
         let code = mappings.code_of(Some(&sku), None).unwrap_or(&sku);
-        *claims.entry(code.to_owned()).or_default() += Decimal::from(qty);
+        claims.push(Claim {
+            code: code.to_owned(),
+            qty: qty.into(),
+            unit: None,
+        });
     }
     Ok(claims)
 }
 
 /// The figures that an ERP has reported through the API, less what is pending and reserved. A
 /// quantity without `asOf` is not among them, because nothing says which sales it counts.
-pub fn reported(db: &mut Db, tenant_id: &TenantId) -> Result<Figures, DbError> {
+pub fn reported(db: &mut Db, tenant_id: &TenantId) -> Result<Stock, DbError> {
     db.snapshot(|db| {
         let rows: Vec<Row> = on_db!(&mut *db, |conn| stock::table
             .filter(stock::tenant_id.eq(tenant_id))
@@ -45,10 +51,8 @@ pub fn reported(db: &mut Db, tenant_id: &TenantId) -> Result<Figures, DbError> {
             .load(conn))?;
         let now = db.now()?;
         let levels = levels(db, tenant_id, rows, now, None)?;
-        Ok(levels
-            .into_iter()
-            .map(|level| (level.sku.clone(), Figure::Quantity(level.balance())))
-            .collect())
+        let quantities = levels.iter().map(|one| (one.sku.clone(), one.balance()));
+        Ok(Stock::of_quantities(quantities))
     })
 }
 

@@ -16,7 +16,7 @@ use url::Url;
 
 use crate::outcome::Confirmation;
 use crate::price_sync::ErpPrices;
-use crate::stock::{Figures, Progress};
+use crate::stock::{Progress, Stock};
 use crate::{Access, Failure, Receipt, Settings};
 
 pub mod bookkeeping;
@@ -282,9 +282,9 @@ pub trait Gateway: Send + Sync {
         Ok(Report::NotReported)
     }
 
-    /// Reads the stock figures of all products. Once an order is delivered, they must count it.
+    /// Reads the stock of all products. Once an order is delivered, that stock must count it.
     /// `None` if the ERP cannot be read, and reports its figures through the API instead.
-    async fn stock(&self, progress: Progress<'_>) -> Result<Option<Figures>, Failure> {
+    async fn stock(&self, progress: Progress<'_>) -> Result<Option<Stock>, Failure> {
         let _ = progress;
         Ok(None)
     }

@@ -6,6 +6,10 @@ use rust_decimal::Decimal;
 
 use crate::price_sync::ShopPrice;
 
+mod erp_stock;
+
+pub use erp_stock::{Claim, PIECE, Stock, StockedProduct, UnitSizes};
+
 /// Called after each page of a catalogue, with the number of products read so far.
 pub type Progress<'a> = &'a (dyn Fn(usize) + Sync);
 
@@ -23,14 +27,6 @@ pub enum Figure {
 
 /// The figures of an ERP, by SKU.
 pub type Figures = BTreeMap<String, Figure>;
-
-/// Adds the figure of one product. A second product with the same code makes it ambiguous.
-pub fn add(figures: &mut Figures, sku: &str, figure: Figure) {
-    figures
-        .entry(sku.to_owned())
-        .and_modify(|known| *known = Figure::Ambiguous)
-        .or_insert(figure);
-}
 
 /// Identifies a product or a variation in its shop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -95,7 +91,7 @@ pub struct Ordered {
     pub sku: Option<String>,
     /// The line's `variantId`.
     pub variant_id: Option<String>,
-    /// The quantity, in the line's unit.
+    /// The number of pieces.
     pub qty: Decimal,
 }
 

@@ -1,7 +1,7 @@
 //! The stock figures of a real Odoo.
 
 use connector::Failure;
-use connector::stock::{Figure, Figures};
+use connector::stock::{Claim, Figure, Figures, Stock};
 use order_service::connections::connection::Connection;
 use serde_json::{Value, json};
 use support::db_test;
@@ -10,6 +10,10 @@ use support::world::World;
 use super::tenant::{Tenant, connection, secrets};
 
 async fn figures(tenant: &Tenant<'_>, warehouses: &[i64]) -> Result<Figures, Failure> {
+    Ok(stock(tenant, warehouses).await?.figures())
+}
+
+async fn stock(tenant: &Tenant<'_>, warehouses: &[i64]) -> Result<Stock, Failure> {
     let connection = connection(&tenant.odoo, tenant.odoo.address());
     let mut options: Value = serde_json::from_str(&connection.options).expect("JSON");
     options["warehouses"] = json!(warehouses);
@@ -135,4 +139,68 @@ async fn a_quotation_for_a_kit_claims_its_components(world: World) {
     assert_eq!(of_tea().await, Figure::Quantity((-2).into()));
     tenant.press("sale.order", "action_confirm");
     assert_eq!(of_tea().await, Figure::Quantity((-2).into()));
+}
+
+#[db_test(postgres)]
+async fn a_kit_has_what_quotations_and_pending_orders_leave_of_its_components(world: World) {
+    let tenant = Tenant::of(&world);
+    let odoo = &tenant.odoo;
+    let [gram, kilo] =
+        ["gram", "kgm"].map(|name| odoo.installed(&format!("uom.product_uom_{name}")));
+    let shelf = odoo.id("stock_location WHERE id IN (SELECT lot_stock_id FROM stock_warehouse)");
+
+    let stocked = |mut product: Value, quantity: u32| {
+        product["is_storable"] = json!(true);
+        let id = tenant.create("product.product", &product);
+        let quant = json!({"product_id": id, "location_id": shelf, "inventory_quantity_auto_apply": quantity});
+        let context = json!({"inventory_mode": true});
+        odoo.staff(
+            "stock.quant/create",
+            &json!({"vals_list": [quant], "context": context}),
+        );
+        id
+    };
+    let tea = stocked(
+        json!({"name": "Tea", "default_code": "TEA", "uom_id": kilo}),
+        3,
+    );
+    let lid = stocked(json!({"name": "Lid"}), 10);
+
+    let tin = json!({"name": "Tin", "default_code": "TIN", "is_storable": true});
+    tenant.create("product.product", &tin);
+    let bill = json!({
+        "product_tmpl_id": odoo.id("product_template"), "type": "phantom",
+        "bom_line_ids": [
+            [0, 0, {"product_id": tea, "product_qty": 250, "product_uom_id": gram}],
+            [0, 0, {"product_id": lid, "product_qty": 1}],
+        ],
+    });
+    tenant.create("mrp.bom", &bill);
+
+    let tins = async |claims: &[Claim]| {
+        let mut stock = stock(&tenant, &[]).await.expect("Odoo responds");
+        stock.subtract(claims);
+        stock.figures()["TIN"]
+    };
+    let pieces = |count: i32| Figure::Quantity(count.into());
+    assert_eq!(
+        tins(&[]).await,
+        pieces(10),
+        "the lids have no code, and count"
+    );
+
+    let line = json!({"sku": "TEA", "qty": 1000, "unit": "GRM", "unitPrice": "0.01", "taxes": [{"rate": 19}]});
+    let order = json!({"items": [line], "payment": {"method": "bacs", "holdUntilPaid": true}});
+    tenant.order("1", order).await;
+    tenant.deliver().await;
+    assert_eq!(tins(&[]).await, pieces(8));
+    tenant.press("sale.order", "action_confirm");
+    assert_eq!(tins(&[]).await, pieces(8));
+
+    let pending = Claim {
+        code: "TEA".to_owned(),
+        qty: 500.into(),
+        unit: Some("GRM".to_owned()),
+    };
+    assert_eq!(tins(&[pending]).await, pieces(6));
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use connector::Failure;
 use connector::erp::Target;
-use connector::stock::{Figure, Figures};
+use connector::stock::{Claim, Figure, Figures, Stock};
 use order_service::connections::connection::Connection;
 use serde_json::{Value, json};
 use support::db_test;
@@ -18,6 +18,10 @@ async fn figures(
     tryton: &Tryton,
     warehouses: &[&Value],
 ) -> Result<Figures, Failure> {
+    Ok(stock(world, tryton, warehouses).await?.figures())
+}
+
+async fn stock(world: &World, tryton: &Tryton, warehouses: &[&Value]) -> Result<Stock, Failure> {
     let options = json!({"webShop": tryton.web_shop(), "warehouses": warehouses}).to_string();
     let connection = Connection {
         options,
@@ -91,4 +95,35 @@ async fn the_figure_is_on_hand_less_open_moves_and_our_drafts(world: World) {
         figures(&world, &tryton, &[&shelf]).await,
         Err(Failure::Misconfigured(_))
     ));
+}
+
+#[db_test(either)]
+async fn grams_are_taken_from_a_stock_in_kilograms(world: World) {
+    let tryton = Tryton::start();
+    tryton.kill();
+    let kilo = "(SELECT id FROM product_uom WHERE symbol = 'kg')";
+    tryton.execute(&format!(
+        "UPDATE product_template SET default_uom = {kilo}, sale_uom = {kilo} WHERE code = 'TEE-BLK-M'"
+    ));
+    tryton.resume();
+
+    for (number, target) in [("1", Target::Draft), ("2", Target::Confirmed)] {
+        let mut sent = order(number);
+        let line = &mut sent["items"][0];
+        (line["qty"], line["unit"], line["unitPrice"]) =
+            (json!(2000), json!("GRM"), json!("0.0199"));
+        create(&shop(&world, &tryton, target), &sent).await;
+        relay(&world, &tryton, &[]).drain(&world).await;
+    }
+
+    let mut stock = stock(&world, &tryton, &[]).await.expect("Tryton responds");
+    assert_eq!(stock.figures()["TEE-BLK-M"], Figure::Quantity((-4).into()));
+
+    let pending = |qty: u32, unit: &str| Claim {
+        code: "TEE-BLK-M".to_owned(),
+        qty: qty.into(),
+        unit: Some(unit.to_owned()),
+    };
+    stock.subtract(&[pending(1000, "GRM"), pending(3, "C62")]);
+    assert_eq!(stock.figures()["TEE-BLK-M"], Figure::Quantity((-8).into()));
 }

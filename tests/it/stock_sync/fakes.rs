@@ -246,7 +246,8 @@ impl Behaviour for Store {
     }
 }
 
-/// An Odoo in which every confirmed sale is for one piece of `ABC`.
+/// An Odoo in which every confirmed sale is for one piece of `ABC`. If it has a `PAIR` as its second
+/// product, that is a kit of two of them.
 #[derive(Default)]
 pub struct Warehouse {
     pub odoo: Odoo,
@@ -283,6 +284,12 @@ impl Behaviour for Warehouse {
             };
             return ok(&self.prices.iter().map(product).collect());
         }
+        if request.body.contains("phantom") {
+            let abc = json!({"id": 1, "uom_id": 1});
+            let line = json!({"product_id": abc, "product_qty": 2, "product_uom_id": 1});
+            let bill = json!({"product_id": 2, "product_qty": 1, "bom_line_ids": [line]});
+            return ok(&json!({"records": [bill]}));
+        }
         if !request.body.contains("qty_available") {
             return self.odoo.execute(request);
         }
@@ -294,7 +301,7 @@ impl Behaviour for Warehouse {
                 0
             };
             json!({"id": id, "default_code": sku, "is_storable": true, "qty_available": on_hand,
-                "outgoing_qty": outgoing, "virtual_available": on_hand - outgoing})
+                "outgoing_qty": outgoing, "is_kits": sku == "PAIR"})
         };
         let later = (1..)
             .zip(&self.on_hand)

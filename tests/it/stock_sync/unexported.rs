@@ -177,3 +177,26 @@ async fn mappings_of_the_desk_apply_to_products_and_to_pending_lines(world: Worl
         (None, [7, 0, 6, 0])
     );
 }
+
+#[db_test(either)]
+async fn a_kit_and_its_component_lose_each_others_unexported_orders(world: World) {
+    let fixture = Fixture::new(&world, 10, 10);
+    fixture.store.with(|store| store.add(2, "PAIR", 0));
+    fixture
+        .erp
+        .with(|erp| erp.on_hand.insert("PAIR".to_owned(), 5));
+    let mugs_and_pairs = async || {
+        assert_eq!(fixture.round().await, None);
+        [1, 2].map(|id| fixture.quantity(id))
+    };
+    assert_eq!(mugs_and_pairs().await, [10, 5]);
+
+    fixture.store.with(Store::sell);
+    assert_eq!(mugs_and_pairs().await, [9, 4]);
+
+    fixture.store.with(|store| {
+        store.sell();
+        store.orders[1]["line_items"][0]["sku"] = json!("PAIR");
+    });
+    assert_eq!(mugs_and_pairs().await, [7, 3]);
+}

@@ -41,6 +41,15 @@ pub fn symbol(code: &str) -> Option<&'static str> {
         .map(|(_, symbol, _)| *symbol)
 }
 
+/// The code of the unit with this symbol in Tryton.
+#[must_use]
+pub fn of_symbol(symbol: &str) -> Option<&'static str> {
+    KNOWN
+        .iter()
+        .find(|(_, known, _)| *known == symbol)
+        .map(|(code, ..)| *code)
+}
+
 /// Odoo's external id of a unit.
 #[must_use]
 pub fn odoo_name(code: &str) -> Option<&'static str> {

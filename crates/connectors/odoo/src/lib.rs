@@ -15,7 +15,7 @@ use connector::erp::{
     Capabilities, ChangeQuery, Changes, Driver, Gateway, MessageType, Outgoing, Verification,
 };
 use connector::price_sync::ErpPrices;
-use connector::stock::{Figures, Progress};
+use connector::stock::{Progress, Stock};
 use connector::{Access, Failure, Receipt, Settings};
 use ledger::sale::Sale;
 use model::time::Timestamp;
@@ -291,7 +291,7 @@ impl Gateway for Odoo {
         Ok(sales.into_iter().map(|odoo_sale| odoo_sale.sale).collect())
     }
 
-    async fn stock(&self, progress: Progress<'_>) -> Result<Option<Figures>, Failure> {
+    async fn stock(&self, progress: Progress<'_>) -> Result<Option<Stock>, Failure> {
         self.api.throttle().wait().await;
         stock::read(&self.fresh_session(), progress).await.map(Some)
     }

@@ -16,6 +16,7 @@ mod contact;
 pub(crate) mod correction;
 pub(crate) mod customer;
 pub(crate) mod fiscal_position;
+pub(crate) mod kit;
 mod legacy;
 pub(crate) mod locale;
 pub(crate) mod products;

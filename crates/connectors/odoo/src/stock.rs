@@ -2,13 +2,15 @@
 //!
 //! The figure is `qty_available - outgoing_qty`. `free_qty` ignores sales that are not reserved
 //! yet, and `virtual_available` includes goods that a supplier has yet to deliver. Odoo counts no
-//! quotation, so ours are subtracted here.
+//! quotation, so ours are subtracted here. The figure of a kit follows from its components.
 
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 
 use connector::Failure;
+use connector::erp::units::counts_pieces;
 use connector::erp::value::{id, quantity};
-use connector::stock::{self, Figure, Figures, Progress};
+use connector::stock::{Progress, Stock, StockedProduct, UnitSizes};
 use model::json::Json;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
@@ -16,7 +18,7 @@ use serde_json::{Value, json};
 use crate::api::records;
 use crate::external_id::ExternalId;
 use crate::lookup::{name_in, names_of};
-use crate::master_data::bundle::kit_lines;
+use crate::master_data::kit::{self, KitLine};
 use crate::master_data::units::Units;
 use crate::record::{PRODUCT, SALE, SALE_LINE, ids, is_set, linked_id};
 use crate::rights;
@@ -30,38 +32,127 @@ const PRODUCT_FIELDS: &[&str] = &[
     "is_storable",
     "qty_available",
     "outgoing_qty",
-    "virtual_available",
+    "uom_id",
 ];
 
-/// Reads the figure of every product that has a code.
-pub(crate) async fn read(
-    session: &Session<'_>,
-    progress: Progress<'_>,
-) -> Result<Figures, Failure> {
+/// Reads the stock of every product that has a code, and of the components of its kits.
+pub(crate) async fn read(session: &Session<'_>, progress: Progress<'_>) -> Result<Stock, Failure> {
     check_warehouses(session).await?;
 
     // Quotations come first: one that is confirmed in between counts twice, which errs low.
-    let mut quoted = quoted_quantities(session).await?;
-    add_components(session, &mut quoted).await?;
+    let quoted = quoted_quantities(session).await?;
 
-    let mut figures = Figures::new();
+    let mut reader = Reader::new(session).await?;
     let mut after = Some(0);
     while let Some(last) = after {
         let domain = json!([["id", ">", last], ["default_code", "!=", false]]);
-        let products = read_page(session, PRODUCT, domain, PRODUCT_FIELDS).await?;
+        let products = read_page(session, PRODUCT, domain, &reader.fields).await?;
+        reader.add(&products, true).await?;
 
-        for product in &products {
-            let quoted = id(product, &["id"]).and_then(|id| quoted.get(&id));
-            let quoted = quoted.copied().unwrap_or_default();
-            let sku = product.text("default_code").ok_or_else(unreadable)?;
-            let figure = figure(product, quoted).ok_or_else(unreadable)?;
-            stock::add(&mut figures, sku, figure);
-        }
-
-        progress(figures.len());
+        progress(reader.stock.0.len());
         after = next_page(&products, last)?;
     }
-    Ok(figures)
+    reader.add_other_components().await?;
+
+    let mut stock = reader.stock;
+    for (product, qty) in quoted {
+        stock.take(product, qty);
+    }
+    Ok(stock)
+}
+
+/// Collects the products, page by page.
+struct Reader<'a> {
+    session: &'a Session<'a>,
+    fields: Vec<&'static str>,
+    units: Units,
+    /// By the id of the unit.
+    unit_sizes: HashMap<i64, UnitSizes>,
+    stock: Stock,
+}
+
+impl<'a> Reader<'a> {
+    async fn new(session: &'a Session<'a>) -> Result<Reader<'a>, Failure> {
+        let mut fields = PRODUCT_FIELDS.to_vec();
+        if session.api.field(PRODUCT, "is_kits").await?.is_some() {
+            fields.push("is_kits");
+        }
+
+        Ok(Reader {
+            session,
+            fields,
+            units: Units::all(session).await?,
+            unit_sizes: HashMap::new(),
+            stock: Stock::default(),
+        })
+    }
+
+    /// Adds these products. They get no code unless they `are_for_sale`.
+    async fn add(&mut self, products: &[Json], are_for_sale: bool) -> Result<(), Failure> {
+        let kits = products.iter().filter(|one| is_set(one, "is_kits"));
+        let kits: Vec<i64> = kits.filter_map(|one| id(one, &["id"])).collect();
+        let kits = kit::lines_of(&self.session.api, &kits).await?;
+
+        for row in products {
+            let id = id(row, &["id"]).ok_or_else(unreadable)?;
+            let code = are_for_sale.then(|| row.text("default_code").ok_or_else(unreadable));
+            let lines = kits.get(&id).into_iter().flatten();
+            let components: Option<Vec<_>> = lines.map(|line| self.component(line)).collect();
+
+            let product = StockedProduct {
+                code: code.transpose()?.map(str::to_owned),
+                quantity: unclaimed(row)?,
+                unit_sizes: self.sizes_of(linked_id(row, "uom_id").unwrap_or_default()),
+                components: components.ok_or_else(unreadable)?,
+            };
+            self.stock.0.insert(id, product);
+        }
+        Ok(())
+    }
+
+    /// Adds the components that have no code or are archived, and then those of such kits.
+    async fn add_other_components(&mut self) -> Result<(), Failure> {
+        loop {
+            let products = &self.stock.0;
+            let components = products.values().flat_map(|one| &one.components);
+            let unread: BTreeSet<i64> = components
+                .map(|(id, _)| *id)
+                .filter(|id| !products.contains_key(id))
+                .collect();
+            let unread: Vec<i64> = unread.into_iter().take(PAGE).collect();
+            if unread.is_empty() {
+                return Ok(());
+            }
+
+            let domain = json!([["id", "in", unread], ["active", "in", [true, false]]]);
+            let found = read_page(self.session, PRODUCT, domain, &self.fields).await?;
+            if ids(&found) != unread {
+                return Err(unreadable());
+            }
+            self.add(&found, false).await?;
+        }
+    }
+
+    /// The id of a line's component, and its quantity in the component's own unit.
+    fn component(&self, line: &KitLine) -> Option<(i64, Decimal)> {
+        let (from, to) = line.units?;
+        let qty = if from == to {
+            line.qty
+        } else {
+            self.units.between(line.qty, from, to)?
+        };
+        Some((line.product, qty))
+    }
+
+    fn sizes_of(&mut self, unit: i64) -> UnitSizes {
+        let sizes = self.unit_sizes.entry(unit).or_insert_with(|| {
+            // Pieces are always counted in the product's unit.
+            let mut sizes = self.units.sizes(unit);
+            sizes.retain(|code, _| !counts_pieces(code));
+            Arc::new(sizes)
+        });
+        Arc::clone(sizes)
+    }
 }
 
 async fn check_warehouses(session: &Session<'_>) -> Result<(), Failure> {
@@ -113,56 +204,6 @@ async fn quoted_quantities(session: &Session<'_>) -> Result<HashMap<i64, Decimal
     Ok(quoted)
 }
 
-/// Adds the components of the kits among these quantities, each in its own unit.
-async fn add_components(
-    session: &Session<'_>,
-    quoted: &mut HashMap<i64, Decimal>,
-) -> Result<(), Failure> {
-    let api = &session.api;
-    if quoted.is_empty() || api.field(PRODUCT, "is_kits").await?.is_none() {
-        return Ok(());
-    }
-
-    let products: Vec<i64> = quoted.keys().copied().collect();
-    let domain = json!([["id", "in", products]]);
-    let mut kits = api.search(PRODUCT, domain, &["is_kits"]).await?;
-    kits.retain(|product| is_set(product, "is_kits"));
-    let mut unread: Vec<(i64, Decimal)> = ids(&kits)
-        .into_iter()
-        .filter_map(|kit| Some((kit, *quoted.get(&kit)?)))
-        .collect();
-
-    // Odoo refuses a bill of materials that contains itself, so this ends.
-    while let Some((kit, count)) = unread.pop() {
-        let lines = kit_lines(api, kit).await?;
-        let components: Vec<i64> = lines
-            .iter()
-            .filter_map(|(line, _)| linked_id(line, "product_id"))
-            .collect();
-        let domain = json!([["id", "in", components], ["active", "in", [true, false]]]);
-        let components = api.search(PRODUCT, domain, &["uom_id"]).await?;
-        let units = Units::all(session).await?;
-
-        for (line, qty) in lines {
-            let id = linked_id(&line, "product_id").ok_or_else(unreadable)?;
-            let component = components
-                .iter()
-                .find(|one| linked_id(one, "id") == Some(id));
-            let to = component.and_then(|component| linked_id(component, "uom_id"));
-            let qty = linked_id(&line, "product_uom_id")
-                .zip(to)
-                .and_then(|(from, to)| units.between(count * qty, from, to))
-                .ok_or_else(unreadable)?;
-
-            *quoted.entry(id).or_default() += qty;
-            if linked_id(&line, "child_bom_id").is_some() {
-                unread.push((id, qty));
-            }
-        }
-    }
-    Ok(())
-}
-
 /// Reads the first records that match a domain, by id. See [`next_page`].
 pub(crate) async fn read_page(
     session: &Session<'_>,
@@ -182,16 +223,15 @@ pub(crate) async fn read_page(
     records(reply.await?, model)
 }
 
-/// `None` if a field is missing, which must not pass for zero.
-fn figure(product: &Json, quoted: Decimal) -> Option<Figure> {
-    if !product.get("is_storable")?.as_bool()? {
-        return Some(Figure::Untracked);
+/// `None` if Odoo keeps no stock of the product. A missing field must not pass for zero.
+fn unclaimed(product: &Json) -> Result<Option<Decimal>, Failure> {
+    let is_storable = product.get("is_storable").and_then(Json::as_bool);
+    if !is_storable.ok_or_else(unreadable)? {
+        return Ok(None);
     }
-    let unclaimed = quantity(product, "qty_available")? - quantity(product, "outgoing_qty")?;
-    // The forecast is lower only for a kit, whose `outgoing_qty` is that of its least sold part.
-    Some(Figure::Quantity(
-        unclaimed.min(quantity(product, "virtual_available")?) - quoted,
-    ))
+
+    let read = |field| quantity(product, field).ok_or_else(unreadable);
+    Ok(Some(read("qty_available")? - read("outgoing_qty")?))
 }
 
 /// The id after which the next page begins, or `None` after the last page.

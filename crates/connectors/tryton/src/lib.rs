@@ -19,7 +19,7 @@ use connector::erp::{
     Verification, tax, unsupported,
 };
 use connector::outcome::FailureKind;
-use connector::stock::{Figures, Progress};
+use connector::stock::{Progress, Stock};
 use connector::{Access, Failure, Receipt, Settings};
 use futures_util::{FutureExt, TryFutureExt};
 use ledger::sale::Sale;
@@ -43,6 +43,7 @@ mod sale;
 mod stock;
 #[cfg(test)]
 mod tests;
+mod units;
 mod value;
 
 use catalogue::{Cache, Caches, Catalogue, Fetcher};
@@ -568,7 +569,7 @@ impl Gateway for Tryton {
         self.session(None).await?.sales(references).await
     }
 
-    async fn stock(&self, progress: Progress<'_>) -> Result<Option<Figures>, Failure> {
+    async fn stock(&self, progress: Progress<'_>) -> Result<Option<Stock>, Failure> {
         self.session(None).await?.stock(progress).await.map(Some)
     }
 

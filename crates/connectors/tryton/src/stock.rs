@@ -5,13 +5,15 @@
 //! a supplier has yet to deliver.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use connector::Failure;
-use connector::stock::{self, Figure, Figures, Progress};
+use connector::stock::{Progress, Stock, StockedProduct, UnitSizes};
 use model::json::Json;
 use rust_decimal::Decimal;
 
 use super::rest::{Fields, Rest};
+use super::units::Units;
 use super::value::{self, condition, id, integer, list, quantity};
 use super::{SHOP, Session};
 
@@ -20,49 +22,67 @@ const PAGE: usize = 500;
 
 const LINE: &str = "sale.line";
 const MOVE: &str = "stock.move";
+const PRODUCT: &str = "product.product";
+
+const PRODUCT_FIELDS: &[&str] = &[
+    "code",
+    "type",
+    "consumable",
+    "quantity",
+    "default_uom",
+    "sale_uom",
+];
 
 impl Session<'_> {
-    pub(super) async fn stock(&self, progress: Progress<'_>) -> Result<Figures, Failure> {
+    pub(super) async fn stock(&self, progress: Progress<'_>) -> Result<Stock, Failure> {
         // Tryton silently omits what the user may not read.
         self.require(&[LINE, MOVE], &["read"], "Sales").await?;
         let warehouses = list(self.warehouses().await?.into_iter().map(integer));
+        let units = self.all_units().await?;
+
         // In the order in which goods pass: what advances in between counts twice, which errs low.
         let mut claimed = HashMap::new();
-        self.add_claims(&mut claimed, LINE, "quantity", &self.lines_without_moves())
+        self.add_claims(&mut claimed, LINE, &self.lines_without_moves(), &units)
             .await?;
-        self.add_claims(
-            &mut claimed,
-            MOVE,
-            "internal_quantity",
-            &open_moves(&warehouses),
-        )
-        .await?;
+        self.add_claims(&mut claimed, MOVE, &open_moves(&warehouses), &units)
+            .await?;
 
         let rest = self
             .rest
             .with("locations", warehouses)
             .with("with_childs", Json::Bool(true));
         let domain = [condition("code", "!=", Json::Null)];
-        let fields = ["code", "type", "consumable", "quantity"];
-        let mut figures = Figures::new();
+        let mut stock = Stock::default();
+        let mut unit_sizes = HashMap::<_, UnitSizes>::new();
         let mut after = Some(0);
         while let Some(last) = after {
-            let (rows, next) = page(&rest, "product.product", &domain, &fields, last).await?;
+            let (rows, next) = page(&rest, PRODUCT, &domain, PRODUCT_FIELDS, last).await?;
             for row in &rows {
-                let claimed = id(row, &["id"])
-                    .and_then(|id| claimed.get(&id))
-                    .copied()
-                    .unwrap_or_default();
-                let (sku, figure) = row
-                    .text("code")
-                    .zip(figure(row, claimed))
+                let kept_in = id(row, &["default_uom"]).unwrap_or_default();
+                let sold_in = id(row, &["sale_uom"]);
+                let sizes = unit_sizes
+                    .entry((kept_in, sold_in))
+                    .or_insert_with(|| Arc::new(units.sizes(kept_in, sold_in)));
+
+                let (id, code) = id(row, &["id"])
+                    .zip(row.text("code"))
                     .ok_or_else(unreadable)?;
-                stock::add(&mut figures, sku, figure);
+                let product = StockedProduct {
+                    code: Some(code.to_owned()),
+                    quantity: on_hand(row)?,
+                    unit_sizes: Arc::clone(sizes),
+                    components: Vec::new(),
+                };
+                stock.0.insert(id, product);
             }
-            progress(figures.len());
+            progress(stock.0.len());
             after = next;
         }
-        Ok(figures)
+
+        for (product, qty) in claimed {
+            stock.take(product, qty);
+        }
+        Ok(stock)
     }
 
     /// The chosen warehouses, or those of the web shop.
@@ -118,22 +138,29 @@ impl Session<'_> {
         ]
     }
 
-    /// Adds a quantity field of the matching records to the sums by product id.
+    /// Adds the matching records to the sums by product id, each in its product's default unit.
     async fn add_claims(
         &self,
         claimed: &mut HashMap<i64, Decimal>,
         model: &str,
-        field: &str,
         domain: &[Json],
+        units: &Units,
     ) -> Result<(), Failure> {
+        let fields = ["product.default_uom", "quantity", "unit"];
+        let claim = |row: &Json| {
+            let (from, to) = (id(row, &["unit"])?, id(row, &["product", "default_uom"])?);
+            let mut qty = quantity(row, "quantity")?;
+            if from != to {
+                qty = units.between(qty, from, to)?.round_dp(6);
+            }
+            Some((id(row, &["product", "id"])?, qty))
+        };
+
         let mut after = Some(0);
         while let Some(last) = after {
-            let (rows, next) =
-                page(&self.rest, model, domain, &["product.id", field], last).await?;
+            let (rows, next) = page(&self.rest, model, domain, &fields, last).await?;
             for row in &rows {
-                let (product, qty) = id(row, &["product", "id"])
-                    .zip(quantity(row, field))
-                    .ok_or_else(unreadable)?;
+                let (product, qty) = claim(row).ok_or_else(unreadable)?;
                 *claimed.entry(product).or_default() += qty;
             }
             after = next;
@@ -180,14 +207,16 @@ async fn page(
     Ok((rows, Some(last)))
 }
 
-/// `None` if a field is missing, which must not pass for zero.
-fn figure(product: &Json, claimed: Decimal) -> Option<Figure> {
-    if product.text("type")? != "goods"
+/// `None` if Tryton keeps no stock of the product. A missing field must not pass for zero.
+fn on_hand(product: &Json) -> Result<Option<Decimal>, Failure> {
+    if product.text("type").ok_or_else(unreadable)? != "goods"
         || product.get("consumable").and_then(Json::as_bool) == Some(true)
     {
-        return Some(Figure::Untracked);
+        return Ok(None);
     }
-    Some(Figure::Quantity(quantity(product, "quantity")? - claimed))
+    quantity(product, "quantity")
+        .map(Some)
+        .ok_or_else(unreadable)
 }
 
 fn unreadable() -> Failure {

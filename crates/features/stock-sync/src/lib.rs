@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use connector::Failure;
 use connector::erp::mapping::Mappings;
 use connector::shop::{ShopApi, ShopError};
-use connector::stock::{Catalogue, Figure, Figures, Ordered, Progress};
+use connector::stock::{Catalogue, Claim, Figure, Figures, Ordered, PIECE, Progress, Stock};
 use inbox::{Inbox, ShopApis};
 use order_service::background;
 use order_service::commands::Service;
@@ -397,22 +397,26 @@ impl StockSyncer {
         let (unexported, mappings) = self.pools.reads.run(read).await?;
         codes::assign(&mut facts.products, &shop.channel, &mappings);
         facts.is_caught_up &= unexported.is_complete;
-        facts.in_doubt = by_code(&unexported.in_doubt, &mappings);
-        facts.available = self
+
+        let mut stock = self
             .read_available(&shop.tenant_id, progress, store)
             .await?;
-        subtract(&mut facts.available, by_code(&unexported.held, &mappings));
+        stock.subtract(&claims_of(&unexported.held, &mappings));
+        facts.available = stock.figures();
+
+        stock.subtract(&claims_of(&unexported.in_doubt, &mappings));
+        facts.in_doubt = decreases(&facts.available, stock.figures());
         Ok(())
     }
 
-    /// The ERP's figures, less what is pending and reserved. An ERP that cannot be read has
+    /// The ERP's stock, less what is pending and reserved. An ERP that cannot be read has
     /// reported its figures through the API.
     async fn read_available(
         &self,
         tenant_id: &TenantId,
         progress: Progress<'_>,
         store: bool,
-    ) -> Result<Figures, SyncError> {
+    ) -> Result<Stock, SyncError> {
         let tenant = tenant_id.clone();
         let before = move |db: &mut Db| {
             db.snapshot(|db| {
@@ -441,7 +445,7 @@ impl StockSyncer {
                 .await?);
         };
         if store {
-            for chunk in figures::storable(&available).chunks(STORED_AT_ONCE) {
+            for chunk in figures::storable(&available.figures()).chunks(STORED_AT_ONCE) {
                 let tenant = tenant_id.clone();
                 let chunk = chunk.to_vec();
                 self.pools
@@ -450,7 +454,7 @@ impl StockSyncer {
                     .await?;
             }
         }
-        subtract(&mut available, claims);
+        available.subtract(&claims);
         Ok(available)
     }
 
@@ -489,23 +493,28 @@ pub fn disable_prices(db: &mut Db, tenant_id: &TenantId, channel: &str) -> Resul
     Ok(was_enabled)
 }
 
-/// Sums quantities by the ERP's product code.
-fn by_code(lines: &[Ordered], mappings: &Mappings) -> BTreeMap<String, Decimal> {
-    let mut sums = BTreeMap::<String, Decimal>::new();
-    for line in lines {
-        if let Some(code) = mappings.code_of(line.sku.as_deref(), line.variant_id.as_deref()) {
-            *sums.entry(code.to_owned()).or_default() += line.qty;
-        }
-    }
-    sums
+/// The goods of these lines, under the ERP's product codes.
+fn claims_of(lines: &[Ordered], mappings: &Mappings) -> Vec<Claim> {
+    let claim = |line: &Ordered| {
+        let code = mappings.code_of(line.sku.as_deref(), line.variant_id.as_deref())?;
+        Some(Claim {
+            code: code.to_owned(),
+            qty: line.qty,
+            unit: Some(PIECE.to_owned()),
+        })
+    };
+    lines.iter().filter_map(claim).collect()
 }
 
-fn subtract(figures: &mut Figures, claims: BTreeMap<String, Decimal>) {
-    for (code, claimed) in claims {
-        if let Some(Figure::Quantity(quantity)) = figures.get_mut(&code) {
-            *quantity -= claimed;
+/// By how much each quantity has fallen, if it has.
+fn decreases(before: &Figures, after: Figures) -> BTreeMap<String, Decimal> {
+    let decrease = |(code, after): (String, Figure)| match (before.get(&code)?, after) {
+        (Figure::Quantity(before), Figure::Quantity(after)) if after < *before => {
+            Some((code, before.saturating_sub(after)))
         }
-    }
+        _ => None,
+    };
+    after.into_iter().filter_map(decrease).collect()
 }
 
 fn read_mappings(db: &mut Db, tenant_id: &TenantId) -> Result<Mappings, DbError> {

@@ -9,16 +9,17 @@ use std::collections::HashMap;
 use std::iter::successors;
 
 use connector::Failure;
+use connector::erp::price;
 use connector::erp::units::counts_pieces;
-use connector::erp::{price, value};
 use model::json::Json;
 use model::order::{LineKind, Order, OrderLine};
 use rust_decimal::Decimal;
 use serde_json::json;
 
+use super::kit;
 use super::products::Products;
-use crate::api::{Api, records};
-use crate::record::{PRODUCT, ids, is_set, linked_id, linked_name};
+use crate::api::Api;
+use crate::record::{PRODUCT, ids, is_set};
 use crate::session::Session;
 
 /// Bounds the requests for kits within kits.
@@ -200,22 +201,18 @@ async fn components(
             return Ok(components);
         };
 
-        for (line, qty) in kit_lines(api, kit).await? {
-            let Some(id) = linked_id(&line, "product_id") else {
-                continue;
-            };
+        for line in kit::lines_of(api, &[kit]).await?.into_values().flatten() {
+            let (id, qty) = (line.product, line.qty);
             if let Some(inner_kit) = components.get_mut(&kit) {
                 inner_kit.is_expected = false;
             }
 
             let component = components.entry(id).or_default();
-            let name = linked_name(&line, "product_id").unwrap_or_default();
-            name.clone_into(&mut component.name);
+            component.name = line.name;
             component.qty += count * qty;
             component.is_expected |= !is_ordered_whole;
 
-            let is_kit = linked_id(&line, "child_bom_id").is_some();
-            if is_kit {
+            if line.is_kit {
                 unread_kits.push((id, count * qty, is_ordered_whole || ordered.contains(&id)));
             }
         }
@@ -240,54 +237,6 @@ async fn excuse_packaging(
         }
     }
     Ok(())
-}
-
-/// The lines of the bill of materials that Odoo would use, each with its quantity for one kit.
-pub(crate) async fn kit_lines(api: &Api, product: i64) -> Result<Vec<(Json, Decimal)>, Failure> {
-    let domain = json!([
-        ["type", "=", "phantom"],
-        ["product_tmpl_id.product_variant_ids", "in", [product]],
-        ["product_id", "in", [product, false]],
-    ]);
-    let query = json!({
-        "domain": domain,
-        "fields": ["product_qty"],
-        "order": "sequence, product_id, id",
-        "limit": 1,
-    });
-    let reply = api.call_read_only("mrp.bom", "search_read", &query).await?;
-    let bills = records(reply, "mrp.bom")?;
-    let Some(kits_per_bill) = bills
-        .first()
-        .and_then(|bill| value::quantity(bill, "product_qty"))
-    else {
-        return Ok(Vec::new());
-    };
-
-    // A line of a bill can be for some variants only.
-    let domain = json!([
-        ["bom_id", "in", ids(&bills)],
-        "|",
-        ["bom_product_template_attribute_value_ids", "=", false],
-        [
-            "bom_product_template_attribute_value_ids.ptav_product_variant_ids",
-            "in",
-            [product]
-        ],
-    ]);
-    let fields = [
-        "product_id",
-        "product_qty",
-        "product_uom_id",
-        "child_bom_id",
-    ];
-    let lines = api.search("mrp.bom.line", domain, &fields).await?;
-
-    let with_qty = lines.into_iter().filter_map(|line| {
-        let qty = value::quantity(&line, "product_qty")?.checked_div(kits_per_bill)?;
-        Some((line, qty))
-    });
-    Ok(with_qty.collect())
 }
 
 /// The ids of a bundle's lines that must not move goods. The error says why the set is unfit.

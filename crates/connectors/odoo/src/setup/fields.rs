@@ -57,8 +57,7 @@ const REQUIRED: Fields = &[
     (
         "product.product",
         "categ_id currency_id default_code invoice_policy is_storable lst_price name outgoing_qty \
-         product_tmpl_id property_account_income_id qty_available sale_ok taxes_id type uom_id \
-         virtual_available",
+         product_tmpl_id property_account_income_id qty_available sale_ok taxes_id type uom_id",
     ),
     (
         "res.company",
@@ -113,17 +112,17 @@ const OF_CARRIERS: Fields = &[
 const OF_KITS: Fields = &[
     (
         "mrp.bom",
-        "product_id product_qty product_tmpl_id sequence type",
+        "bom_line_ids product_id product_qty product_tmpl_id sequence type",
     ),
     (
         "mrp.bom.line",
-        "bom_id bom_product_template_attribute_value_ids child_bom_id product_id product_qty \
+        "bom_product_template_attribute_value_ids child_bom_id product_id product_qty \
          product_uom_id",
     ),
     ("product.template", "product_variant_ids"),
     (
         "product.template.attribute.value",
-        "ptav_product_variant_ids",
+        "attribute_id ptav_product_variant_ids",
     ),
 ];
 

@@ -1,0 +1,243 @@
+//! An ERP's stock, and what an order takes from it.
+//!
+//! A box is a kit of two tins, and a tin one of 250 g of tea, which the ERP keeps in kg. An order for
+//! a box takes 0.5 of the tea, and so does one for 500 g. Either leaves two tins less to sell.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use model::order::counts_pieces;
+use rust_decimal::Decimal;
+
+use super::{Figure, Figures};
+
+/// The code of the unit of a line that counts pieces.
+pub const PIECE: &str = "C62";
+
+/// A quotient is rounded to the decimals that a quantity of an order can have.
+const DIGITS: u32 = 6;
+
+/// The size of a product's unit in the units of orders, by their code: `GRM` is 1000 for a product
+/// in kg. A unit that isn't listed is taken to be the product's.
+pub type UnitSizes = Arc<HashMap<String, Decimal>>;
+
+/// A product in an ERP.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StockedProduct {
+    /// Its code. The component of a kit needs none.
+    pub code: Option<String>,
+    /// What [`Figure::Quantity`] describes. `None` if the ERP keeps no stock of the product.
+    pub quantity: Option<Decimal>,
+    /// The size of its unit.
+    pub unit_sizes: UnitSizes,
+    /// For a kit, the id of each component, and how much of it one kit has in the component's unit.
+    pub components: Vec<(i64, Decimal)>,
+}
+
+/// Goods that are promised to a customer, and that the ERP doesn't count.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Claim {
+    /// The ERP's code of the product.
+    pub code: String,
+    /// The quantity.
+    pub qty: Decimal,
+    /// The code of the quantity's unit. `None` for the unit in which the ERP keeps the product.
+    pub unit: Option<String>,
+}
+
+/// The products of an ERP, by their ids there.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stock(pub BTreeMap<i64, StockedProduct>);
+
+impl Stock {
+    /// The stock of an ERP that reports only a quantity for each code.
+    #[must_use]
+    pub fn of_quantities(quantities: impl IntoIterator<Item = (String, Decimal)>) -> Stock {
+        let unit_sizes = UnitSizes::default();
+        let products = quantities
+            .into_iter()
+            .map(|(code, quantity)| StockedProduct {
+                code: Some(code),
+                quantity: Some(quantity),
+                unit_sizes: Arc::clone(&unit_sizes),
+                components: Vec::new(),
+            });
+        Stock((0..).zip(products).collect())
+    }
+
+    /// Takes a quantity of the product with this id, in its own unit. A kit takes its components.
+    pub fn take(&mut self, id: i64, qty: Decimal) {
+        for (part, each) in self.parts(id) {
+            let product = self.0.get_mut(&part);
+            if let Some(quantity) = product.and_then(|product| product.quantity.as_mut()) {
+                *quantity = quantity.saturating_sub(qty.saturating_mul(each));
+            }
+        }
+    }
+
+    /// Takes the goods of these claims. One for an unknown code takes nothing.
+    pub fn subtract(&mut self, claims: &[Claim]) {
+        let mut by_code = HashMap::<&str, Vec<&Claim>>::new();
+        for claim in claims {
+            by_code.entry(&claim.code).or_default().push(claim);
+        }
+
+        let mut taken = Vec::new();
+        for (id, product) in &self.0 {
+            let claims = product.code.as_deref().and_then(|code| by_code.get(code));
+            for claim in claims.into_iter().flatten() {
+                taken.push((*id, product.in_own_unit(claim)));
+            }
+        }
+
+        for (id, qty) in taken {
+            self.take(id, qty);
+        }
+    }
+
+    /// The figure of each code.
+    #[must_use]
+    pub fn figures(&self) -> Figures {
+        let mut figures = Figures::new();
+        for (id, product) in &self.0 {
+            let Some(code) = &product.code else {
+                continue;
+            };
+
+            let figure = match product.quantity {
+                None => Figure::Untracked,
+                Some(quantity) if product.components.is_empty() => Figure::Quantity(quantity),
+                Some(quantity) => Figure::Quantity(self.complete_kits(*id).unwrap_or(quantity)),
+            };
+            figures
+                .entry(code.clone())
+                .and_modify(|known| *known = Figure::Ambiguous)
+                .or_insert(figure);
+        }
+        figures
+    }
+
+    /// The number of kits that the scarcest component allows. `None` if no component is tracked.
+    fn complete_kits(&self, kit: i64) -> Option<Decimal> {
+        let kits = self.parts(kit).into_iter().filter_map(|(part, each)| {
+            let kits = self.0.get(&part)?.quantity?.checked_div(each)?;
+            Some(kits.round_dp(DIGITS).floor())
+        });
+        kits.min()
+    }
+
+    /// What leaves the warehouse for one unit of a product: itself, or its components at any depth.
+    fn parts(&self, id: i64) -> BTreeMap<i64, Decimal> {
+        let mut parts = BTreeMap::<i64, Decimal>::new();
+        let mut unopened = vec![(id, Decimal::ONE, Vec::new())];
+
+        while let Some((id, qty, mut outer_kits)) = unopened.pop() {
+            let Some(product) = self.0.get(&id) else {
+                continue;
+            };
+
+            // A kit that contains itself would never end.
+            if product.components.is_empty() || outer_kits.contains(&id) {
+                let sum = parts.entry(id).or_default();
+                *sum = sum.saturating_add(qty);
+                continue;
+            }
+
+            outer_kits.push(id);
+            for (component, each) in &product.components {
+                unopened.push((*component, qty.saturating_mul(*each), outer_kits.clone()));
+            }
+        }
+        parts
+    }
+}
+
+impl StockedProduct {
+    fn in_own_unit(&self, claim: &Claim) -> Decimal {
+        let size = claim.unit.as_deref().and_then(|unit| {
+            let of_piece = self.unit_sizes.get(PIECE).filter(|_| counts_pieces(unit));
+            self.unit_sizes.get(unit).or(of_piece)
+        });
+        let converted = size.and_then(|size| claim.qty.checked_div(*size));
+        converted.map_or(claim.qty, |qty| qty.round_dp(DIGITS))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn decimal(text: &str) -> Decimal {
+        text.parse().unwrap()
+    }
+
+    /// 3 kg of tea and 24 eggs, which are sold by the dozen. A tin has 250 g of tea, one of 20 lids
+    /// and an untracked label. A box has two tins and another 500 g of tea.
+    fn stock() -> Stock {
+        let product = |code: &str, quantity: &str, components: &[(i64, &str)]| StockedProduct {
+            code: (!code.is_empty()).then(|| code.to_owned()),
+            quantity: quantity.parse().ok(),
+            unit_sizes: UnitSizes::default(),
+            components: components
+                .iter()
+                .map(|(id, qty)| (*id, decimal(qty)))
+                .collect(),
+        };
+        let sized = |unit: &str, size: Decimal, product| StockedProduct {
+            unit_sizes: Arc::new([(unit.to_owned(), size)].into()),
+            ..product
+        };
+        let twelfth = Decimal::ONE / decimal("12");
+
+        Stock(BTreeMap::from([
+            (1, sized("GRM", decimal("1000"), product("TEA", "3", &[]))),
+            (2, product("", "20", &[])),
+            (3, product("LABEL", "", &[])),
+            (4, product("TIN", "0", &[(1, "0.25"), (2, "1"), (3, "1")])),
+            (5, product("BOX", "0", &[(4, "2"), (1, "0.5")])),
+            (6, sized(PIECE, twelfth, product("EGG", "24", &[]))),
+        ]))
+    }
+
+    #[test]
+    fn a_claim_takes_its_goods_from_every_product_that_has_them() {
+        for (code, qty, unit, tea_tins_boxes_eggs) in [
+            ("OTHER", "1", None, ["3", "12", "3", "24"]),
+            ("LABEL", "99", None, ["3", "12", "3", "24"]),
+            ("TEA", "500", Some("GRM"), ["2.5", "10", "2", "24"]),
+            ("TEA", "2", Some(PIECE), ["1", "4", "1", "24"]),
+            ("TIN", "1", Some(PIECE), ["2.75", "11", "2", "24"]),
+            ("BOX", "4", None, ["-1", "-4", "-1", "24"]),
+            ("EGG", "1", Some("EA"), ["3", "12", "3", "12"]),
+            ("EGG", "1", None, ["3", "12", "3", "23"]),
+        ] {
+            let claim = Claim {
+                code: code.to_owned(),
+                qty: decimal(qty),
+                unit: unit.map(str::to_owned),
+            };
+            let mut stock = stock();
+            stock.subtract(&[claim]);
+
+            let figures = stock.figures();
+            assert_eq!(
+                ["TEA", "TIN", "BOX", "EGG"].map(|code| figures[code]),
+                tea_tins_boxes_eggs.map(|qty| Figure::Quantity(decimal(qty))),
+                "{qty} {code}"
+            );
+            assert_eq!(figures["LABEL"], Figure::Untracked);
+        }
+    }
+
+    #[test]
+    fn a_component_without_a_code_limits_its_kits() {
+        let mut stock = stock();
+        stock.take(2, decimal("17"));
+
+        let figures = stock.figures();
+        assert_eq!(
+            ["TEA", "TIN", "BOX"].map(|code| figures[code]),
+            [3, 3, 1].map(|qty| Figure::Quantity(qty.into()))
+        );
+    }
+}
