@@ -1,4 +1,4 @@
-//! Polling Tryton for shipments, late tracking numbers and cancelled sales.
+//! Polling Tryton for shipments, late tracking numbers, returns and cancelled sales.
 
 use connector::erp::Target;
 use insta::assert_snapshot;
@@ -71,6 +71,61 @@ async fn shipments_and_late_tracking_numbers_are_imported_once(world: World) {
         poll(&world, &tryton).await,
         [parcel("1", Some("JD1")), parcel("2", Some("JD2"))]
     );
+}
+
+#[db_test(either)]
+async fn a_return_raises_an_issue_until_it_is_refunded_or_replaced(world: World) {
+    let tryton = Tryton::start();
+    let client = shop(&world, &tryton, Target::Confirmed);
+    let mut order_ids = Vec::new();
+    for number in ["1", "2"] {
+        let mut sent = order(number);
+        sent["items"][0]["lineId"] = json!("a");
+        order_ids.push(create(&client, &sent).await.0);
+        relay(&world, &tryton, &[]).drain(&world).await;
+        tryton.ship(&format!("web/{number}"), 2, None);
+    }
+    let open_issues = async || {
+        poll(&world, &tryton).await;
+        let issues = world.rows(
+            "SELECT external_order_id || ' ' || code AS issue FROM issues WHERE state = 'open'",
+        );
+        Vec::from_iter(issues.iter().map(|row| row["issue"].clone()))
+    };
+    let receive = |id: u32| {
+        tryton.staff(
+            &format!("POST stock.shipment.out.return/{id}/receive"),
+            &json!({}),
+        );
+    };
+
+    // A return that is only announced needs nobody.
+    tryton.follow_up("web/1", &[-1]);
+    assert_eq!(open_issues().await, [""; 0]);
+
+    // Only the return has changed since the last poll.
+    tryton.execute(
+        "UPDATE stock_shipment_out SET write_date = '2000-01-01 00:00:00'; \
+         UPDATE sale_sale SET write_date = '2000-01-01 00:00:00'",
+    );
+    receive(1);
+    assert_eq!(open_issues().await, ["1 goods_returned"]);
+
+    let refund = json!({"orderId": order_ids[0], "amount": "23.68", "currency": "EUR", "items": [{"lineId": "a", "qty": 1}]});
+    client.post("/v1/refunds", "r", &refund).await.expect(201);
+    relay(&world, &tryton, &[]).drain(&world).await;
+    assert_eq!(open_issues().await, [""; 0]);
+
+    // An exchange needs nobody, before or after its replacement has left.
+    tryton.follow_up("web/2", &[-1, 1]);
+    receive(2);
+    assert_eq!(open_issues().await, [""; 0]);
+    assert_eq!(world.count("orders WHERE returned IS NOT NULL"), 2);
+    for button in ["assign_force", "pick", "pack", "do"] {
+        tryton.staff(&format!("POST stock.shipment.out/3/{button}"), &json!({}));
+    }
+    assert_eq!(open_issues().await, [""; 0]);
+    assert_eq!(world.count("orders WHERE returned LIKE '%lineId%'"), 1);
 }
 
 #[db_test]

@@ -204,6 +204,42 @@ impl Tryton {
         );
     }
 
+    /// Staff confirm a sale like the one that *Return Sale* makes, with these quantities of the first
+    /// line's product.
+    pub fn follow_up(&self, reference: &str, quantities: &[i32]) {
+        let sale = self
+            .rows(&format!(
+                "SELECT s.id AS id, party, invoice_address, shipment_address, currency, company, \
+                 warehouse, product, unit FROM sale_sale s JOIN sale_line l ON l.sale = s.id \
+                 WHERE web_id = '{reference}' ORDER BY l.id"
+            ))
+            .remove(0);
+        let price = json!({"__class__": "Decimal", "decimal": "0"});
+        let line = |qty| json!({"product": sale["product"], "unit": sale["unit"], "quantity": qty, "unit_price": price});
+        let lines: Vec<Value> = quantities.iter().map(line).collect();
+
+        let mut values =
+            json!({"origin": format!("sale.sale,{}", sale["id"]), "lines": [["create", lines]]});
+        for field in [
+            "party",
+            "invoice_address",
+            "shipment_address",
+            "currency",
+            "company",
+            "warehouse",
+        ] {
+            values[field] = sale[field].clone();
+        }
+        let id = self.staff("POST sale.sale", &values)["id"].clone();
+        for button in ["quote", "confirm"] {
+            self.staff(&format!("POST sale.sale/{id}/{button}"), &json!({}));
+        }
+        self.until(
+            &format!("sale_sale WHERE id = {id} AND state = 'processing'"),
+            1,
+        );
+    }
+
     /// Waits for the shipment that Tryton plans for a sale; returns its id and its moves.
     fn open_shipment(&self, reference: &str) -> (u64, Vec<Value>) {
         let open = format!(

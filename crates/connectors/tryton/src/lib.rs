@@ -39,6 +39,7 @@ mod payment;
 mod read;
 mod refund;
 mod rest;
+mod returns;
 mod sale;
 mod stock;
 #[cfg(test)]

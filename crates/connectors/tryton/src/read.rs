@@ -8,6 +8,7 @@ use model::json::Json;
 use model::time::Timestamp;
 
 use super::cancel::is_abandoned;
+use super::returns::{self, RETURN};
 use super::value::{self, condition, id, list, quantity, records, text};
 use super::{SALE, Session, state};
 
@@ -28,6 +29,7 @@ const FIELDS: &[&str] = &[
     "lines.quantity",
     "lines.product.code",
     "lines.product.type",
+    "lines.unit.factor",
     "lines.moves_ignored",
     "lines.moves.quantity",
     "lines.moves.shipment",
@@ -65,12 +67,19 @@ impl Session<'_> {
         ]);
         let (rows, now) = self.rest.page(SALE, domain, &fields, None).await?;
 
-        Ok(rows.iter().filter_map(|row| sale(row, now)).collect())
+        let follow_ups = self.follow_ups(&rows).await?;
+
+        let with_returns = |row: &Json| {
+            let mut sale = sale(row, now)?;
+            returns::add_to(&mut sale, row, &follow_ups);
+            Some(sale)
+        };
+        Ok(rows.iter().filter_map(with_returns).collect())
     }
 
     /// Fails if the API user may not read shipments, because Tryton would omit them in silence.
     pub(super) async fn check_sees_shipments(&self) -> Result<Shipping, Failure> {
-        self.require(&[SHIPMENT, "stock.move"], &["read"], "Sales")
+        self.require(&[SHIPMENT, RETURN, "stock.move"], &["read"], "Sales")
             .await?;
 
         let has_tracking = self.rest.has_field(SHIPMENT, "shipping_reference").await?;
@@ -105,7 +114,6 @@ fn sale(row: &Json, now: Option<Timestamp>) -> Option<Sale> {
         is_finished: row.text("shipment_state") == Some("sent") || has_only_services,
         lines: Some(lines),
         shipments: Some(shipments),
-        // A return is a sale of its own in Tryton, which does not have our reference.
         returns: None,
         dispatch: is_stuck(row, now).then_some(Dispatch::Held),
         books: None,
@@ -132,7 +140,7 @@ fn status(sale: &Json) -> SaleStatus {
 }
 
 /// The records in a field, in the order in which they were created.
-fn oldest_first<'a>(row: &'a Json, field: &str) -> std::vec::IntoIter<&'a Json> {
+pub(super) fn oldest_first<'a>(row: &'a Json, field: &str) -> std::vec::IntoIter<&'a Json> {
     let mut linked: Vec<&Json> = records(row, field).iter().collect();
     linked.sort_by_key(|record| id(record, &["id"]));
     linked.into_iter()
@@ -195,7 +203,7 @@ fn shipment(row: &Json) -> Option<SaleShipment> {
     })
 }
 
-fn erp_id(record: &Json) -> Option<ErpId> {
+pub(super) fn erp_id(record: &Json) -> Option<ErpId> {
     id(record, &["id"]).map(|id| ErpId(id.to_string()))
 }
 
