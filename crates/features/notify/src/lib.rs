@@ -147,7 +147,7 @@ impl Notifier {
             Channel::Email => {
                 let no_server = || {
                     Failure::Misconfigured(
-                        "the tenant has no mail server; see 'mail set'".to_owned(),
+                        "the tenant has no SMTP server; see 'mail set --kind smtp'".to_owned(),
                     )
                 };
                 let mailer = self.mailers.open(
