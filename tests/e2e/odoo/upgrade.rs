@@ -40,7 +40,7 @@ struct Installation {
 }
 
 #[test]
-#[ignore = "needs the binary of version 0.4.0 in PREVIOUS_RELEASE; see docs/testing.md"]
+#[ignore = "needs the binary of the previous release in PREVIOUS_RELEASE; see docs/testing.md"]
 fn an_upgrade_raises_no_issue_and_books_nothing() {
     let old = PathBuf::from(variable("PREVIOUS_RELEASE").expect("PREVIOUS_RELEASE names a binary"));
     let new = process::binary();
