@@ -124,7 +124,7 @@ class Commands:
 
     def shop(self) -> None:
         """Registers a shop, takes a webhook from it, and removes it."""
-        shop = "--channel woo"
+        shop = f"--channel woo{next(NUMBERS)}"
         said = self.of_tenant("shop set", f"{shop} --kind woocommerce --secret-env ORDERS_SECRET_ERP")
         path = re.findall(r"/v1/shops/(\S+)", said)[0]
 
@@ -216,8 +216,8 @@ class Commands:
         attempt("erp set --kind odoo", f"--url {url} --database x {secret}")
         attempt("shop set", f"{shop} --kind woocommerce {secret} --url {url} --api-key-env ORDERS_SECRET_API")
         for group in ("stock", "prices"):
-            for verb in ("preview", "enable", "disable"):
-                attempt(f"{group} {verb}", shop)
+            for verb in ("preview", "enable", "disable") * REPEATS:
+                attempt(f"{group} {verb}", shop, times=1)
 
         connection = f"--url {url} --api-key-env ORDERS_SECRET_API --public-url http://{receiver.address}"
         attempt("shop connect", f"{shop} {connection} --skip-url-check", times=1)
