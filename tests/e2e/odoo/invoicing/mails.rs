@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::fixture::{Firm, ON_ORDER, order};
 use crate::odoo::server::call_of;
+use crate::odoo::shop::{MUG, Shop};
 use crate::odoo::tenant::secrets;
 use crate::odoo::wording::lines_with;
 use support::db_test;
@@ -235,6 +236,69 @@ async fn only_new_documents_of_ours_are_sent_and_a_failure_holds_up_no_booking(w
     firm.settle().await;
     firm.expect("17.85 matched | 17.85", &["order.bookkeeping_due"]);
     assert_eq!(received(&mail_server), delivered);
+}
+
+#[db_test(postgres)]
+async fn a_guests_bounced_invoice_names_both_addresses_once_the_shop_has_the_right_one(
+    world: World,
+) {
+    let (firm, mail_server) = with_mail_server(&world);
+    let journal = format!("stripe={}", firm.tenant.odoo.card_journal());
+    firm.connect(&[
+        "--invoice",
+        "paid",
+        "--send-invoices",
+        "--journal",
+        &journal,
+    ]);
+    let mut shop = Shop::in_front_of(&world, firm.tenant);
+
+    // Both orders have one customer in Odoo, so correcting one of them doesn't change that contact.
+    for _ in 0..2 {
+        mail_server.script(&[Step::Reply(Phase::Recipient, "550 no such mailbox")]);
+        shop.begin_order();
+        shop.set_buyer("Ines", "Inklusive", "ines@exmaple.example");
+        shop.edit(&[(MUG, 1)]).await;
+    }
+    let advice = shop.only_issue("invoice_not_sent");
+    assert!(
+        advice.contains("It goes to ines@exmaple.example"),
+        "{advice}"
+    );
+
+    shop.set_buyer("Ines", "Inklusive", "ines@example.com");
+    shop.save().await;
+    let advice = shop.only_issue("invoice_not_sent");
+    let both = "sends it to ines@exmaple.example, but the order has ines@example.com";
+    assert!(advice.contains(both), "{advice}");
+
+    // Staff follow that advice.
+    let tenant = &shop.tenant;
+    let invoice = tenant
+        .odoo
+        .id("account_move WHERE move_type = 'out_invoice'");
+    let contact = format!("id = (SELECT partner_id FROM account_move WHERE id = {invoice})");
+    tenant.change(
+        "res.partner",
+        &contact,
+        &json!({"email": "ines@example.com"}),
+    );
+    let context = json!({"active_model": "account.move", "active_ids": [invoice]});
+    let dialog = json!({"vals_list": [{"sending_methods": ["email"]}], "context": context});
+    tenant
+        .odoo
+        .staff("account.move.send.wizard/create", &dialog);
+    tenant.press("account.move.send.wizard", SEND);
+    shop.resolve(&json!({"outcome": "again"})).await;
+
+    shop.expect_agreement();
+    let number = tenant
+        .odoo
+        .lines("name", &format!("account_move WHERE id = {invoice}"));
+    assert_eq!(
+        received(&mail_server),
+        [format!("ines@example.com {}", number[0])]
+    );
 }
 
 /// A firm with an e-mail address, whose Odoo sends its mails to the returned server.
