@@ -283,6 +283,7 @@ fn serve(state: &State, stream: TcpStream) -> Option<()> {
             }
             "MAIL" => {
                 sender = within_brackets(&line)?;
+                recipients.clear();
                 session.reply(Phase::Sender, "250 ok")?;
             }
             "RCPT" => {
