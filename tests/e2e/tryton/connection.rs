@@ -127,6 +127,15 @@ async fn cli_sets_and_checks_a_connection(world: World) {
         "{said}"
     );
 
+    assert!(
+        !said.contains("warning") && !said.contains("could not"),
+        "{said}"
+    );
+    let no_account = json!({"default_category_account_revenue": null});
+    tryton.staff("PUT account.configuration/1?f=id", &no_account);
+    let (_, said) = check(&settings);
+    assert!(said.contains("choose a Default Account Revenue"), "{said}");
+
     let wrong_key: Vec<_> = settings
         .iter()
         .copied()

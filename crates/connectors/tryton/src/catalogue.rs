@@ -280,6 +280,24 @@ impl Fetcher<'_> {
         Ok(rows.iter().filter_map(unit).collect())
     }
 
+    /// Advice if a line without a product would have no revenue account. Tryton confirms such a
+    /// sale and then fails to process it, without an error.
+    pub(super) async fn revenue_account_advice(&self) -> Result<Option<String>, Failure> {
+        const FIELD: &str = "default_category_account_revenue";
+
+        // Tryton omits a field that the API user may not read.
+        let settings = self
+            .rest
+            .record("account.configuration", 1, &[FIELD])
+            .await?;
+        let is_unset = settings.is_some_and(|settings| settings.get(FIELD) == Some(&Json::Null));
+
+        let text = "warning: a sale with a shipping or rounding line that has no product would \
+                    never ship; in Financial > Configuration > Configuration, choose a Default \
+                    Account Revenue";
+        Ok(is_unset.then(|| text.to_owned()))
+    }
+
     /// The sales taxes. Tryton's prices never include tax.
     pub(super) async fn taxes(&self) -> Result<Vec<Tax>, Failure> {
         let of_sales = value::list([

@@ -478,10 +478,11 @@ impl Gateway for Tryton {
 
     async fn choices(&self) -> Result<Vec<String>, Failure> {
         let session = self.session(None).await?;
-        Ok(tax::choices(
-            &session.fetcher().taxes().await?,
-            &self.options.sales.taxes,
-        ))
+        let fetcher = session.fetcher();
+
+        let mut choices = tax::choices(&fetcher.taxes().await?, &self.options.sales.taxes);
+        choices.extend(fetcher.revenue_account_advice().await?);
+        Ok(choices)
     }
 
     async fn candidates(&self, source: &Source, search: &str) -> Result<Vec<Candidate>, Failure> {
