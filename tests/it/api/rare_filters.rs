@@ -205,7 +205,7 @@ async fn the_pages_of_a_filter_have_each_match_once_and_in_order(world: World) {
         (
             "status = 'confirmed' AND fulfilment = 'open'",
             filter(|it| {
-                (it.status, it.fulfilment) = (Some(Status::Confirmed), Some(Fulfilment::Open))
+                (it.status, it.fulfilment) = (Some(Status::Confirmed), Some(Fulfilment::Open));
             }),
         ),
     ];
