@@ -5,7 +5,7 @@ use diesel::prelude::*;
 
 use super::rows::order::{self, Fulfilment, OrderRow, dates, debts, names};
 use super::rows::{payment, shipment};
-use super::{legacy, stored_ledger};
+use super::stored_ledger;
 use crate::access::api_key;
 use crate::db::schema::orders;
 use crate::db::{Db, DbError};
@@ -106,7 +106,12 @@ fn add_dates_and_words(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Res
     }
 
     // Left in place, the old terms would survive an erasure.
-    names::remove(db, tenant_id, &row.order_id, legacy::whole_names(order))?;
+    names::remove(
+        db,
+        tenant_id,
+        &row.order_id,
+        names::legacy::whole_names(order),
+    )?;
     let terms = names::of(order).into_iter();
     names::add(db, tenant_id, terms.map(|term| (&row.order_id, term)))
 }

@@ -1,10 +1,8 @@
-//! Reads the issues and the search terms that earlier versions stored for an order. Each function
-//! says which format it reads.
-
-use model::order::Order;
+//! Reads the issues that earlier versions stored for an order. Each function says which format it
+//! reads.
 
 use super::decision::{UNCONFIRMED, closed_issues};
-use super::rows::order::{OrderRow, names};
+use super::rows::order::OrderRow;
 use crate::db::{Db, DbError};
 use crate::id::TenantId;
 use crate::issues::{self, Issue, IssueCode, IssueList};
@@ -27,33 +25,4 @@ pub(super) fn recheck_waiting_payment(
     order: &OrderRow,
 ) -> Result<(), DbError> {
     issues::recheck_if(db, tenant_id, order, IssueCode::PaymentAwaitingOrder)
-}
-
-/// The term that version 0.1 stored for the customer's email address, with any spaces around it.
-pub(super) fn untrimmed_email(order: &Order) -> Option<String> {
-    Some(order.customer.as_ref()?.email.as_ref()?.to_lowercase())
-}
-
-/// The terms that version 1.0 stored for an order's names: full names, surnames and companies.
-pub(super) fn whole_names(order: &Order) -> Vec<String> {
-    let mut people = Vec::new();
-    let mut whole = Vec::new();
-
-    if let Some(customer) = &order.customer {
-        people.push((&customer.first_name, &customer.last_name));
-        let name = customer.name.as_deref();
-        whole.extend([name, name.and_then(|name| name.split_whitespace().last())]);
-        whole.extend(customer.business.iter().map(|firm| firm.name.as_deref()));
-    }
-    for address in order.billing_address.iter().chain(&order.shipping_address) {
-        people.push((&address.first_name, &address.last_name));
-        whole.push(address.company.as_deref());
-    }
-
-    let mut terms: Vec<String> = whole.into_iter().flatten().map(names::fold).collect();
-    for (first, last) in people {
-        let [first, last] = [first, last].map(|name| name.as_deref().unwrap_or_default());
-        terms.extend([&format!("{first} {last}"), last].map(names::fold));
-    }
-    terms
 }

@@ -11,9 +11,9 @@ use crate::db::schema::order_names;
 use crate::db::{Db, DbError, Unprepared};
 use crate::id::{OrderId, TenantId};
 use crate::on_db;
-use crate::orders::legacy;
 
 mod find;
+pub(crate) mod legacy;
 mod words;
 
 pub use find::Matches;
