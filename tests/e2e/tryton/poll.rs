@@ -90,7 +90,10 @@ async fn a_return_raises_an_issue_until_it_is_refunded_or_replaced(world: World)
         let issues = world.rows(
             "SELECT external_order_id || ' ' || code AS issue FROM issues WHERE state = 'open'",
         );
-        Vec::from_iter(issues.iter().map(|row| row["issue"].clone()))
+        issues
+            .iter()
+            .map(|row| row["issue"].clone())
+            .collect::<Vec<_>>()
     };
     let receive = |id: u32| {
         tryton.staff(
