@@ -64,15 +64,19 @@ async fn a_posted_invoice_is_credited_down_to_the_net_sale(world: World) {
     assert_eq!(shop.tenant.close_books(), "43.60 -12.90 -25.80 20.00");
 
     // The refund comes first, and its credit note is posted as well. Without lines it's credited at
-    // the book's rate too, because it has the book's price.
-    for named in [&[][..], &[(BOOK, 1)]] {
+    // the book's rate too, because it has the book's price. It then credits no unit, so Odoo's last
+    // document moves the amount to the book's line.
+    for (named, books) in [
+        (&[][..], "41.80 -24.00 0.00"),
+        (&[(BOOK, 1)], "41.80 -24.00"),
+    ] {
         shop.buy(&[(MUG, 1), (BOOK, 1)]).await;
         shop.tenant.close_books();
         shop.refund("24.00", named).await;
         shop.tenant.close_books();
         shop.edit(&[(MUG, 1)]).await;
         shop.expect("sale 17.80 1", &[]);
-        assert_eq!(shop.tenant.close_books(), "41.80 -24.00");
+        assert_eq!(shop.tenant.close_books(), books);
     }
 
     // The accountant has credited a part of the refund, and later deletes our draft for the rest.
