@@ -9,7 +9,8 @@ impl Ledger {
     /// What counts as waived, although it was refunded after the payment that was booked by hand.
     ///
     /// A refund can be stored as waived because it came while that payment waited in an issue.
-    /// Such an order keeps its balance, and seems overpaid. But the customer has got that money.
+    /// Such an order keeps its balance and appears overpaid, but the customer has received that
+    /// money.
     #[must_use]
     pub fn waived_after_payment(&self) -> Decimal {
         let Some(paid_at) = self.paid_by_hand_at else {
