@@ -53,6 +53,9 @@ pub struct Params {
     /// Whether a refund was made before the payment, and so moved no money.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub before_payment: bool,
+    /// Whether the shop says that a refund's money went back through the gateway or by bank.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub return_confirmed: bool,
     /// The lines that a refund names.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lines: Vec<ManualLine>,

@@ -206,6 +206,8 @@ pub fn booked_by_closing(issue: &Issue) -> Option<ManualBooking> {
         currency: params.currency.clone(),
         paid_at: params.paid_at,
         lines: params.lines.clone(),
+        return_confirmed: params.return_confirmed,
+        unreturned: None,
     })
 }
 

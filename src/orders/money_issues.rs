@@ -1,7 +1,7 @@
 //! The issues about money that the shop's status does not prove: payments that may have been taken
 //! back, and refunds that may not have gone back. This module has no I/O and no clock.
 //!
-//! The subject of each question about a refund is our id of that refund.
+//! The subject of each question about a refund is [that of the refund](Ledger::subject_of).
 
 use connector::erp::Capabilities;
 use ledger::comparison::{Comparison, DifferenceKind, outgoing_left_to_staff};
@@ -155,12 +155,13 @@ pub(super) fn review(issues: &mut IssueList, ledger: &Ledger, about_goods: &str)
 
     // A question about a refund's money goes, open or closed, when the ledger has another answer.
     issues.0.retain(|(issue, _)| {
-        let via = ledger.refund(&issue.subject).map(RefundEntry::returned_via);
+        let refund = ledger.refund_with_subject(&issue.subject);
+        let via = refund.map(RefundEntry::returned_via);
         match issue.code {
             IssueCode::RefundReturnUnknown => {
                 via == Some(ReturnedVia::Unknown) && !asks_for_same_money
             }
-            IssueCode::RefundNotReturned => via == Some(ReturnedVia::NotAtAll),
+            IssueCode::RefundNotReturned => refund.is_some_and(|one| !one.unreturned().is_zero()),
             _ => true,
         }
     });
@@ -185,11 +186,6 @@ fn payment_reversed(ledger: &Ledger, about_goods: &str) -> Option<Issue> {
     }
 
     let issue = issue_about_amount(IssueCode::PaymentReversed, amount, ledger).detail(about_goods);
-    if let Some(net_sale) = ledger.balance().net_sale()
-        && has_returned_money_by_hand(ledger)
-    {
-        return Some(without_amount(issue, net_sale, ledger));
-    }
 
     let can_be_cancelled = ledger.state().is_active() && ledger.fulfilment() == Fulfilment::Open;
     if can_be_cancelled {
@@ -212,36 +208,6 @@ fn payment_reversed(ledger: &Ledger, about_goods: &str) -> Option<Issue> {
     Some(issue)
 }
 
-/// Makes the issue of a reversal name no amount, and ask the operator to find it.
-///
-/// A customer pays 100 and charges 10 back. A refund of 30 is booked by hand, and staff may have
-/// returned only 20 of it. The customer then owes nothing, and otherwise 10.
-fn without_amount(mut issue: Issue, net_sale: Decimal, ledger: &Ledger) -> Issue {
-    issue.params.amount = None;
-    issue.params.currency = None;
-
-    let question = format!(
-        "A refund that was booked by hand may include this money. According to your statements, \
-         have you kept less than {} of the customer's money?",
-        format_money(net_sale.max(Decimal::ZERO), ledger)
-    );
-    issue.advice(&question).choices(&[
-        (
-            "Yes",
-            "collect the remaining balance, record it here as a further payment and choose \
-             Done",
-        ),
-        ("No", "choose Done"),
-    ])
-}
-
-/// Whether money counts as returned for a refund that was booked by hand. The service cannot
-/// [ask](may_be_reversals) about such a refund.
-fn has_returned_money_by_hand(ledger: &Ledger) -> bool {
-    let mut refunds = ledger.refunds().iter();
-    refunds.any(|refund| refund.id.is_none() && !refund.moved().is_zero())
-}
-
 /// A question for each refund that may only record a reversal in the shop.
 ///
 /// A customer pays 100 and charges it back. Staff note that in the shop as a manual refund of 100.
@@ -255,18 +221,30 @@ fn may_be_reversals(ledger: &Ledger) -> Vec<Issue> {
 
     let mut questions = Vec::new();
     for refund in ledger.refunds() {
-        // The gateway and the bank move money of their own, so such a refund is no chargeback.
-        let may_be_same_money = matches!(
-            refund.returned_via(),
-            ReturnedVia::Unknown | ReturnedVia::Dashboard
-        );
-        if may_be_same_money && !refund.moved().is_zero() {
-            let code = IssueCode::RefundMayBeReversal;
-            questions.extend(about_refund(code, refund, refund.refund.amount, ledger));
+        if refund.may_record_reversal() {
+            questions.extend(may_be_reversal(refund, ledger));
         }
     }
 
     questions
+}
+
+/// The question whether this refund only records a reversal.
+fn may_be_reversal(refund: &RefundEntry, ledger: &Ledger) -> Option<Issue> {
+    let code = IssueCode::RefundMayBeReversal;
+    let question = about_refund(code, refund, refund.refund.amount, ledger)?;
+
+    let balance = ledger.balance();
+    let unexplained = balance.reversed - balance.unreturned;
+    if refund.booking.is_none() || refund.moved() <= unexplained {
+        return Some(question);
+    }
+
+    Some(question.advice(&format!(
+        "Does the refund include the {} that was reversed, or did the customer receive both in \
+         full? Either way, the remainder of the refund counts as returned.",
+        format_money(unexplained, ledger)
+    )))
 }
 
 /// A question for each refund whose money the customer has yet to get.
@@ -312,8 +290,7 @@ fn warn_of_won_dispute(question: Issue, ledger: &Ledger) -> Issue {
     )
 }
 
-/// A question about `amount` of a refund. `None` for a refund that was booked by hand, because no
-/// answer could change it.
+/// A question about `amount` of a refund. `None` if the refund has no subject.
 #[must_use]
 pub fn about_refund(
     code: IssueCode,
@@ -321,10 +298,14 @@ pub fn about_refund(
     amount: Decimal,
     ledger: &Ledger,
 ) -> Option<Issue> {
-    let refund_id = refund.id.as_ref()?;
+    let subject = ledger.subject_of(refund)?;
+    let name = match refund.booking {
+        Some(_) => "booked by hand",
+        None => refund.name(),
+    };
     let question = issue_about_amount(code, amount, ledger);
 
-    Some(question.subject(refund_id).value(refund.name()))
+    Some(question.subject(&subject).value(name))
 }
 
 /// The issue that asks an operator to correct a payout which the ERP has booked by itself.

@@ -31,7 +31,7 @@ pub fn event_of_answer(question: &Issue, answer: Answer) -> Option<LedgerEvent> 
     }
 }
 
-/// The subject of a question about a refund's money is our id of that refund.
+/// The subject of a question about a refund's money is [that of the refund](Ledger::subject_of).
 fn refund_returned(question: &Issue, via: ReturnedVia) -> LedgerEvent {
     LedgerEvent::RefundReturned(question.subject.clone(), via)
 }

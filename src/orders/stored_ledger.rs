@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use diesel::prelude::*;
 use diesel::sql_types::{Integer, Text};
-use ledger::{BookedByHand, Fulfilment, Ledger, RefundEntry, ReversedPayment, StoredLedger};
+use ledger::{
+    BookedByHand, Fulfilment, Ledger, RefundBooking, RefundEntry, ReversedPayment, StoredLedger,
+};
 use model::money::exact;
 use model::order::{Order, OrderLine};
 use model::refund::RefundedLine;
@@ -228,7 +230,12 @@ fn load_refunds(
         match &stored.split {
             Some(split) => {
                 let split = order::read(split)?;
-                refunds.with_split.push(RefundEntry { id, refund, split });
+                refunds.with_split.push(RefundEntry {
+                    id,
+                    refund,
+                    split,
+                    booking: None,
+                });
             }
             None => refunds.without_split.push((id, refund)),
         }
@@ -307,6 +314,21 @@ pub fn note_returned_pieces(lines: &mut [ManualLine], ledger: &Ledger) {
     }
 }
 
+/// Notes in `bookings` how much of each refund the ledger counts as unreturned, so that the next load
+/// counts the same.
+pub fn note_unreturned_money(bookings: &mut [ManualBooking], ledger: &Ledger) {
+    let refunds = ledger.refunds().iter();
+    for refund in refunds.filter_map(|entry| entry.booking.as_ref()) {
+        let amount = refund.unreturned.normalize();
+        for stored in bookings
+            .iter_mut()
+            .filter(|one| one.subject == refund.subject)
+        {
+            stored.unreturned = (!amount.is_zero()).then(|| amount.to_string());
+        }
+    }
+}
+
 /// What a booking adds to the balance. `None` if it has no amount in the order's `currency`.
 fn money_of(booking: &ManualBooking, currency: &str) -> Option<BookedByHand> {
     if booking.currency.as_deref() != Some(currency) {
@@ -323,6 +345,15 @@ fn money_of(booking: &ManualBooking, currency: &str) -> Option<BookedByHand> {
             items: booking.lines.iter().filter_map(refunded_line).collect(),
             returns: booking.lines.iter().map(returned_line).collect(),
             is_before_payment: booking.kind == ManualKind::RefundBeforePayment,
+            booking: RefundBooking {
+                subject: booking.subject.clone(),
+                is_return_confirmed: booking.return_confirmed,
+                unreturned: booking
+                    .unreturned
+                    .as_deref()
+                    .and_then(exact)
+                    .unwrap_or_default(),
+            },
         }),
         // A deleted refund is left out when the refunds are loaded.
         ManualKind::RefundDeletion => None,

@@ -226,6 +226,7 @@ impl<'a> Update<'a> {
         order_check::invalidate(db, self.tenant_id, &self.row.order_id, now)?;
 
         self.save_splits_of_refunds(db)?;
+        self.save_unreturned_money(db)?;
         self.save_replaced_skus(db)?;
 
         of_erp::update(db, self.tenant_id, self.row, |issues| {
@@ -233,6 +234,21 @@ impl<'a> Update<'a> {
             self.decision
                 .update_issues(issues, before, &self.event, version, self.erp);
         })
+    }
+
+    /// Stores an answer about the money of a refund that was booked by hand.
+    fn save_unreturned_money(&self, db: &mut Db) -> Result<(), DbError> {
+        let LedgerEvent::RefundReturned(subject, _) = &self.event else {
+            return Ok(());
+        };
+        let refund = self.after().refund_with_subject(subject);
+        if refund.is_none_or(|refund| refund.booking.is_none()) {
+            return Ok(());
+        }
+
+        let mut bookings = self.row.manual_bookings()?;
+        stored_ledger::note_unreturned_money(&mut bookings, self.after());
+        order::booked_by_hand::save(db, self.tenant_id, self.row, &bookings)
     }
 
     /// Remembers the SKUs that an amendment tells the ERP to replace.

@@ -6,6 +6,7 @@ mod anonymized;
 mod any_order;
 mod api_key;
 mod balance;
+mod chargebacks;
 mod checkout;
 mod concurrency;
 mod connect;

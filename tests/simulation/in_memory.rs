@@ -23,7 +23,9 @@ use model::time::Timestamp;
 use order_service::id::OrderId;
 use order_service::issues::{Answer, Issue, IssueCode, IssueList, IssueState, booked_by_closing};
 use order_service::orders::rows::order::booked_by_hand::ManualBooking;
-use order_service::orders::stored_ledger::{count_booked_by_hand, note_returned_pieces};
+use order_service::orders::stored_ledger::{
+    count_booked_by_hand, note_returned_pieces, note_unreturned_money,
+};
 use order_service::orders::{decision, questions};
 use order_service::outbox::State;
 use order_service::problem::Code;
@@ -226,6 +228,7 @@ impl Service {
         }
 
         self.plant_bugs_in_issues();
+        note_unreturned_money(&mut self.manual_bookings, &self.ledger);
         self.load_ledger();
         Ok(())
     }

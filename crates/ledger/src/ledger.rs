@@ -32,7 +32,7 @@ mod withdrawal;
 
 pub use assignment::{RefundedGoods, UnclearRefund};
 pub use balance::Balance;
-pub use booked_by_hand::BookedByHand;
+pub use booked_by_hand::{BookedByHand, RefundBooking};
 pub use books::{Books, Document, DocumentKind, TakenBack};
 pub use event::{LedgerEvent, LedgerRejection};
 pub use goods::{Fulfilment, Goods, Returns};
@@ -177,6 +177,30 @@ impl Ledger {
         self.refunds
             .iter()
             .find(|entry| entry.id.as_deref() == Some(refund_id))
+    }
+
+    /// What identifies a refund in a question about its money, and in the answer. That is its id.
+    ///
+    /// For a refund that was booked by hand, it is the booking's subject and the number of
+    /// reversals, because an answer about such a refund covers only the reversals so far.
+    #[must_use]
+    pub fn subject_of(&self, refund: &RefundEntry) -> Option<String> {
+        match &refund.booking {
+            Some(booking) => Some(format!("{}/{}", booking.subject, self.reversals.len())),
+            None => refund.id.clone(),
+        }
+    }
+
+    /// The refund with this [subject](Ledger::subject_of).
+    #[must_use]
+    pub fn refund_with_subject(&self, subject: &str) -> Option<&RefundEntry> {
+        self.position_of_subject(subject)
+            .map(|index| &self.refunds[index])
+    }
+
+    fn position_of_subject(&self, subject: &str) -> Option<usize> {
+        let mut refunds = self.refunds.iter();
+        refunds.position(|entry| self.subject_of(entry).as_deref() == Some(subject))
     }
 
     /// The sum that the refunds credit without naming any pieces.

@@ -27,7 +27,7 @@ use crate::server::retention::connect;
 const NO_ISSUES: [&str; 0] = [];
 
 /// Order 1001 at this hour: mugs at 10 EUR each, paid by card.
-fn mugs(hour: u8, status: &str, quantity: u32) -> Value {
+pub(super) fn mugs(hour: u8, status: &str, quantity: u32) -> Value {
     let total = format!("{}.00", 10 * quantity);
     let mut order = at(hour, status, true);
     order["line_items"] = json!([

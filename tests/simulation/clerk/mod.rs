@@ -241,7 +241,6 @@ impl Clerk<'_> {
                 Task::InShop(Event::RefundAmount(euros))
             }
             C::PaidNotRefunded => Task::RecordTransfer(-euros),
-            C::PaymentReversed if cents.is_none() => self.collect_by_statements(),
             C::PaymentDue | C::PaymentReversed => Task::RecordTransfer(euros),
 
             // Staff who refund only an amount in this shop never mean goods that are still to ship.
@@ -256,17 +255,6 @@ impl Clerk<'_> {
             _ => return Vec::from_iter(self.work_in_erp(issue).map(Task::InErp)),
         };
         vec![task]
-    }
-
-    /// Collects what the bank's statements lack of the net sale. Closes the issue if that is nothing.
-    fn collect_by_statements(&self) -> Task {
-        let net_sale = whole(self.page.ledger.balance().net_sale().unwrap());
-        let missing = net_sale.max(0) - self.shop.cash;
-
-        if missing > 0 {
-            return Task::RecordTransfer(missing);
-        }
-        Task::Close
     }
 
     /// Transfers what the customer has yet to get of the refund that the issue is about.
@@ -372,7 +360,11 @@ impl Clerk<'_> {
 
 /// Whether an issue of the inbox is about the shop's refund with this tick.
 pub fn is_about_refund(issue: &Issue, tick: i64) -> bool {
-    issue.subject == refund_subject("", "1", &tick.to_string())
+    issue.subject == subject_of_refund(tick)
+}
+
+fn subject_of_refund(tick: i64) -> String {
+    refund_subject("", "1", &tick.to_string())
 }
 
 /// The net sale and the tax that the issue states.

@@ -6,6 +6,7 @@ use order_service::issues::{Answer, Issue, IssueCode};
 use super::super::generator::ManualReturn;
 use super::super::shop::Shop;
 use super::super::tax::whole;
+use super::subject_of_refund;
 
 /// The true answer. If the question asks to return money, that is done first, in the provider's
 /// dashboard if the clerk `prefers_shop`. `None` if the shop has deleted the question's refund.
@@ -15,11 +16,15 @@ pub fn answer(
     shop: &mut Shop,
     prefers_shop: bool,
 ) -> Option<Answer> {
-    // The subject of every question begins with our id of its refund.
-    let refund_id = question.subject.split('/').next()?;
-    let name = ledger.refund(refund_id)?.name();
+    // The subject of every question begins with our id of its refund, or with the subject under
+    // which that refund was booked by hand.
+    let key = question.subject.split('/').next()?;
+    let is_booked_by_hand = ledger.refund(key).is_none();
     let mut refunds = shop.refunds.iter_mut();
-    let refund = refunds.find(|refund| refund.tick.to_string() == name);
+    let refund = match ledger.refund(key) {
+        Some(entry) => refunds.find(|refund| refund.tick.to_string() == entry.name()),
+        None => Some(refunds.find(|refund| subject_of_refund(refund.tick) == key)?),
+    };
 
     if question.code == IssueCode::RefundedGoodsUnclear {
         let Some(broken) = refund.filter(|refund| refund.broken_piece.is_some()) else {
@@ -37,6 +42,10 @@ pub fn answer(
     let refund = refund?;
     let answer = match (question.code, refund.by_hand) {
         (IssueCode::RefundMayBeReversal, Some(ManualReturn::NotAtAll)) => Answer::SameMoney,
+        // The clerk has returned only what the chargeback had left of it.
+        (IssueCode::RefundMayBeReversal, _) if is_booked_by_hand && refund.unreturned > 0 => {
+            Answer::SameMoney
+        }
         (IssueCode::RefundMayBeReversal, _) => Answer::SeparateMoney,
 
         (IssueCode::RefundReturnUnknown, Some(ManualReturn::Dashboard)) => Answer::Dashboard,

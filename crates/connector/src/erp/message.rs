@@ -417,6 +417,7 @@ mod tests {
             id: None,
             refund,
             split: body(r#"{"repaid":"0.25","waived":"0"}"#),
+            booking: None,
         }
     }
 

@@ -30,7 +30,21 @@ pub enum BookedByHand {
         returns: Option<Vec<ShippedLine>>,
         /// Whether it was granted before the payment, and so moved no money.
         is_before_payment: bool,
+        /// What is known about its money.
+        booking: RefundBooking,
     },
+}
+
+/// What is known about the money of a refund that was booked by hand. All of it counts as returned,
+/// until an operator says that the refund records a reversal.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RefundBooking {
+    /// Tells it from the order's other refunds that were booked by hand.
+    pub subject: String,
+    /// Whether the shop has said that the money went back through the gateway or by bank.
+    pub is_return_confirmed: bool,
+    /// The part of the refund that only records reversals, and so has returned no money itself.
+    pub unreturned: Decimal,
 }
 
 impl Ledger {
@@ -46,8 +60,8 @@ impl Ledger {
         let refunds_before = self.refunds.len();
 
         let mut refunds = Vec::new();
-        let mut returns_of_waived = Vec::new();
-        let mut returns_of_others = Vec::new();
+        let mut facts_of_waived = Vec::new();
+        let mut facts_of_others = Vec::new();
         for booking in bookings {
             match booking {
                 BookedByHand::Payment { amount, paid_at } => {
@@ -58,14 +72,15 @@ impl Ledger {
                     items,
                     returns,
                     is_before_payment,
+                    booking,
                 } => {
                     let refund = self.refund_booked_by_hand(amount, items);
                     if is_before_payment {
                         self.add_waived_refund(refund);
-                        returns_of_waived.push(returns);
+                        facts_of_waived.push((returns, booking));
                     } else {
                         refunds.push((None, refund));
-                        returns_of_others.push(returns);
+                        facts_of_others.push((returns, booking));
                     }
                 }
             }
@@ -77,8 +92,10 @@ impl Ledger {
 
         // Their pieces count like those of any other refund, so an unshipped one no longer ships.
         let added = self.refunds.split_off(refunds_before).into_iter();
-        let known_returns = returns_of_waived.into_iter().chain(returns_of_others);
-        for (mut entry, returns) in added.zip(known_returns) {
+        let known_facts = facts_of_waived.into_iter().chain(facts_of_others);
+        for (mut entry, (returns, booking)) in added.zip(known_facts) {
+            entry.booking = Some(booking);
+
             let items = &mut entry.split.items;
             items.retain(|item| self.order.line(&item.line_id).is_some());
 

@@ -34,7 +34,7 @@ pub enum LedgerEvent {
     UnderpaymentAccepted,
     /// The customer gets the refund with this id.
     Refunded(String, Refund),
-    /// Somebody says how the money of the refund with this id went back.
+    /// Somebody says how the money of the refund with this [subject](Ledger::subject_of) went back.
     RefundReturned(String, ReturnedVia),
     /// The shop has deleted the refund with this id.
     RefundDeleted(String),
@@ -321,16 +321,29 @@ impl Ledger {
     ///
     /// A refund of 50 is not returned, and the customer charges 10 back. Staff then return the other
     /// 40. The refund has moved only those, so its 10 count as waived.
-    fn set_returned_via(&mut self, id: &str, via: ReturnedVia) -> Result<(), LedgerRejection> {
-        let still_to_return = self.balance().still_to_return();
-        let entry = self
-            .refunds
-            .iter_mut()
-            .find(|entry| entry.id.as_deref() == Some(id))
-            .ok_or(LedgerRejection::UnknownRefund)?;
+    ///
+    /// If that refund was booked by hand, staff have settled it. So only the 10 that the reversal
+    /// explains become unreturned, and nobody is asked to return the other 40 again.
+    fn set_returned_via(&mut self, subject: &str, via: ReturnedVia) -> Result<(), LedgerRejection> {
+        let balance = self.balance();
+        let still_to_return = balance.still_to_return();
+        let index = self.position_of_subject(subject);
+        let entry = &mut self.refunds[index.ok_or(LedgerRejection::UnknownRefund)?];
 
-        let taken_by_reversal = entry.unreturned() - still_to_return;
+        let (moved, unreturned) = (entry.moved(), entry.unreturned());
+        let taken_by_reversal = unreturned - still_to_return;
         let is_returned_now = !matches!(via, ReturnedVia::NotAtAll | ReturnedVia::Unknown);
+
+        if let Some(booking) = &mut entry.booking {
+            booking.unreturned = if is_returned_now {
+                taken_by_reversal.max(Decimal::ZERO)
+            } else {
+                let unexplained = (balance.reversed - balance.unreturned).max(Decimal::ZERO);
+                unreturned + moved.min(unexplained)
+            };
+            return Ok(());
+        }
+
         let is_partly_taken = taken_by_reversal > Decimal::ZERO && !still_to_return.is_zero();
         if is_returned_now && is_partly_taken {
             entry.split.waived += taken_by_reversal;

@@ -15,7 +15,7 @@ use model::refund::{Refund, RefundedLine, ReturnedVia};
 use model::shipment::ShippedLine;
 use rust_decimal::Decimal;
 
-use super::Ledger;
+use super::{Ledger, RefundBooking};
 use crate::tolerance;
 
 /// Stands among the lowered lines for a discount: an edit that has lowered the total, but no
@@ -56,6 +56,8 @@ pub struct RefundEntry {
     pub refund: Refund,
     /// What the refund means for the sale.
     pub split: Split,
+    /// What is known about the money of a refund that was booked by hand. `None` for any other.
+    pub booking: Option<RefundBooking>,
 }
 
 impl RefundEntry {
@@ -65,21 +67,38 @@ impl RefundEntry {
         self.refund.amount - self.split.repaid
     }
 
-    /// The money that has gone back to the customer: the refund less its waived part. Zero if the
-    /// refund is [unreturned](RefundEntry::unreturned).
+    /// The money that has gone back to the customer: the refund less its waived and its
+    /// [unreturned](RefundEntry::unreturned) part.
     #[must_use]
     pub fn moved(&self) -> Decimal {
         self.refund.amount - self.split.waived - self.unreturned()
     }
 
-    /// The money that this refund grants the customer, if it has not gone back. Otherwise zero.
+    /// The money that this refund grants the customer, and that has not gone back.
     #[must_use]
     pub fn unreturned(&self) -> Decimal {
-        if self.returned_via() != ReturnedVia::NotAtAll {
-            return Decimal::ZERO;
-        }
+        let granted = self.refund.amount - self.split.waived;
 
-        self.refund.amount - self.split.waived
+        match &self.booking {
+            Some(booking) => booking.unreturned.min(granted),
+            None if self.returned_via() == ReturnedVia::NotAtAll => granted,
+            None => Decimal::ZERO,
+        }
+    }
+
+    /// Whether money that counts as returned by this refund may be that of a reversal. The gateway
+    /// and the bank move money of their own, so a refund through them is no chargeback.
+    #[must_use]
+    pub fn may_record_reversal(&self) -> bool {
+        let is_return_confirmed = match &self.booking {
+            Some(booking) => booking.is_return_confirmed,
+            None => matches!(
+                self.returned_via(),
+                ReturnedVia::Gateway | ReturnedVia::Bank
+            ),
+        };
+
+        !is_return_confirmed && !self.moved().is_zero()
     }
 
     /// How the money went back. A refund that does not say went through the gateway.
@@ -360,7 +379,12 @@ impl Ledger {
             waived: before.with_refund(refund.amount).waived - before.waived,
             ..Split::whole_credit(refund.items.clone())
         };
-        RefundEntry { id, refund, split }
+        RefundEntry {
+            id,
+            refund,
+            split,
+            booking: None,
+        }
     }
 
     /// Splits a refund into a repayment and a credit, without adding the refund to the ledger.
@@ -423,7 +447,12 @@ impl Ledger {
             waived: after.waived - before.waived,
             ..Split::whole_credit(items)
         };
-        let mut entry = RefundEntry { id, refund, split };
+        let mut entry = RefundEntry {
+            id,
+            refund,
+            split,
+            booking: None,
+        };
         entry.turn_credit_into_repayment(repayment, &self.order);
 
         entry

@@ -402,6 +402,7 @@ fn the_pieces_of_a_refund_booked_by_hand_count_like_those_of_any_other() {
             items: sent.refunds[0].refund.items.clone(),
             returns: Some(sent.refunds[0].split.returns.clone()),
             is_before_payment: by_hand.paid.is_zero(),
+            booking: RefundBooking::default(),
         }]);
 
         assert_eq!(by_hand.balance(), sent.balance(), "{steps}");
@@ -417,6 +418,7 @@ fn a_refund_booked_by_hand_credits_no_more_than_the_total() {
         items: Vec::new(),
         returns: None,
         is_before_payment: false,
+        booking: RefundBooking::default(),
     }]);
 
     assert_eq!(ledger.balance().credited(), 80.into());

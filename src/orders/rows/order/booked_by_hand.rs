@@ -4,7 +4,8 @@
 //! writes the credit note and closes the issue. That stores a [`ManualBooking`]: from then on the
 //! 5.00 count in the order's balance, and the service never sends, credits or pays them out.
 //!
-//! A booking is never changed or removed. It names no person, so erasure keeps it too.
+//! A booking is never removed, and only its `unreturned` changes. It names no person, so erasure
+//! keeps it too.
 
 use diesel::prelude::*;
 use serde::{Deserialize, Serialize};
@@ -13,6 +14,7 @@ use super::{OrderRow, by_shop_id};
 use crate::connections::shop::OrderKey;
 use crate::db::schema::orders;
 use crate::db::{Db, DbError, Timestamp};
+use crate::id::TenantId;
 use crate::on_db;
 
 /// What staff have booked. The names are stored, so they are frozen.
@@ -47,6 +49,12 @@ pub struct ManualBooking {
     /// booking was stored without them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lines: Vec<ManualLine>,
+    /// Whether the shop has said that a refund's money went back through the gateway or by bank.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub return_confirmed: bool,
+    /// The part of a refund that, by an operator's answer, only records reversals. An exact decimal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unreturned: Option<String>,
 }
 
 /// What a refund that is left to staff gives back of one line. The figures are exact decimals.
@@ -117,8 +125,18 @@ pub(crate) fn add(db: &mut Db, key: &OrderKey, booking: ManualBooking) -> Result
     }
     bookings.push(booking);
 
+    save(db, &key.tenant_id, &row, &bookings)
+}
+
+/// Replaces the bookings of a locked order.
+pub(crate) fn save(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    row: &OrderRow,
+    bookings: &[ManualBooking],
+) -> Result<(), DbError> {
     let json = serde_json::json!(bookings).to_string();
-    let order = orders::table.find((&key.tenant_id, &row.order_id));
+    let order = orders::table.find((tenant_id, &row.order_id));
     on_db!(db, |conn| diesel::update(order)
         .set(orders::booked_by_hand.eq(json))
         .execute(conn))?;

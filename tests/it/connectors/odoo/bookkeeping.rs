@@ -68,6 +68,7 @@ fn bookkeeping(is_refunded: bool) -> Outgoing {
             id: Some("ref_1".to_owned()),
             refund: body(&json!({"orderId": "o", "amount": "11.90", "currency": "EUR"})),
             split: body(&json!({"repaid": "0", "waived": "0"})),
+            booking: None,
         });
     }
 

@@ -402,6 +402,7 @@ fn refund(id: &str, amount: &str, qty: Option<&str>) -> RefundEntry {
         id: (id != "X").then(|| id.to_owned()),
         refund: body(&json!({"orderId": "o", "amount": amount, "currency": "EUR", "items": items})),
         split: body(&json!({"repaid": "0", "waived": "0", "items": items})),
+        booking: None,
     }
 }
 

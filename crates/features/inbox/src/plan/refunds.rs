@@ -684,6 +684,10 @@ impl<'a> InboxPlanner<'a> {
             None => true,
         };
         issue.params.before_payment = ours.ledger.paid().is_zero() && precedes_shop_payment;
+        issue.params.return_confirmed = matches!(
+            refund.returned_via,
+            None | Some(ReturnedVia::Gateway | ReturnedVia::Bank)
+        );
 
         for line in &refund.lines {
             issue.params.lines.push(ManualLine {

@@ -282,6 +282,8 @@ impl InboxFacts {
                 currency: None,
                 paid_at: None,
                 lines: Vec::new(),
+                return_confirmed: false,
+                unreturned: None,
             });
         })
     }
