@@ -121,7 +121,7 @@ pub const UNRESOLVED: &str = "operations.status = 'unresolved'";
 
 /// The predicate of the partial index `orders_rejected`: a rejected order that no operator has given
 /// up.
-pub(super) const REJECTED: &str = "orders.status = 'rejected' AND orders.given_up_at IS NULL";
+pub(crate) const REJECTED: &str = "orders.status = 'rejected' AND orders.given_up_at IS NULL";
 
 /// The SQL condition that an unresolved operation has a cause of its own.
 ///

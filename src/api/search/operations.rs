@@ -6,12 +6,12 @@ use diesel::sql_types::{Bool, Text};
 
 use super::scan::List;
 use super::{SELECTIVE_LIMIT, if_selective};
-use crate::db::schema::{operations, outbox};
+use crate::db::schema::{operations, orders, outbox};
 use crate::db::{self, Cursor, Db, DbError, Unprepared};
-use crate::id::{ClientId, OperationId, TenantId};
+use crate::id::{ClientId, OperationId, OrderId, TenantId};
 use crate::idempotency::operation::{Status, retained};
-use crate::issues::dead_letters::UNRESOLVED;
-use crate::outbox::PENDING;
+use crate::issues::dead_letters::{REJECTED, UNRESOLVED};
+use crate::outbox::{PENDING, State};
 use crate::{after_cursor, on_db, up_to_cursor};
 
 /// The filters of the list. All that are set must match.
@@ -189,8 +189,45 @@ fn unresolved_ids(db: &mut Db, tenant_id: &TenantId) -> Result<Option<Vec<Operat
     Ok(if_selective(found))
 }
 
-/// The same for the operations that are processing. Each has a pending message.
+/// The same for the operations that can be processing. Each has a message that is pending, or that
+/// is held back because the ERP has rejected its order.
 fn processing_ids(db: &mut Db, tenant_id: &TenantId) -> Result<Option<Vec<OperationId>>, DbError> {
+    let Some(pending) = pending_ids(db, tenant_id)? else {
+        return Ok(None);
+    };
+    let of_rejected = ids_of_rejected_orders(db, tenant_id)?;
+    Ok(of_rejected.map(|of_rejected| [pending, of_rejected].concat()))
+}
+
+fn ids_of_rejected_orders(
+    db: &mut Db,
+    tenant_id: &TenantId,
+) -> Result<Option<Vec<OperationId>>, DbError> {
+    let rejected: Vec<OrderId> = on_db!(&mut *db, |conn| orders::table
+        .filter(orders::tenant_id.eq(tenant_id))
+        .filter(sql::<Bool>(REJECTED))
+        .select(orders::order_id)
+        .order(orders::updated_at)
+        .limit(SELECTIVE_LIMIT)
+        .load(conn))?;
+    let Some(rejected) = if_selective(rejected) else {
+        return Ok(None);
+    };
+
+    let found = on_db!(db, |conn| {
+        let messages = outbox::table
+            .filter(outbox::tenant_id.eq(tenant_id))
+            .filter(outbox::order_id.eq_any(&rejected))
+            .filter(outbox::state.eq(State::DeadLetter))
+            .select(outbox::operation_id)
+            .order(outbox::order_id)
+            .limit(SELECTIVE_LIMIT);
+        Unprepared(messages).load(conn)
+    })?;
+    Ok(if_selective(found))
+}
+
+fn pending_ids(db: &mut Db, tenant_id: &TenantId) -> Result<Option<Vec<OperationId>>, DbError> {
     let found = on_db!(db, |conn| outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(sql::<Bool>(PENDING))

@@ -316,6 +316,21 @@ async fn rare_operations_and_open_messages_are_found_in_indexes(world: World) {
         assert_eq!(orders, ["ord_3", "ord_4"]);
         Ok(())
     });
+
+    // Both orders have a dead letter, and the operation of `ord_4` is unresolved.
+    database.execute(
+        "UPDATE orders SET status = 'rejected' WHERE order_id IN ('ord_3', 'ord_4'); \
+         UPDATE outbox SET state = 'dead_letter' WHERE operation_id = 'op_k_3'",
+    );
+    let processing = operations::Filter {
+        status: Some(operation::Status::Processing),
+        ..operations::Filter::default()
+    };
+    assert_indexed(&world, &["orders_rejected", "outbox_by_order"], |db| {
+        let page = operations::page(db, TENANT, processing, None, 20)?;
+        assert_eq!(page, (vec!["op_k_3".into()], None));
+        Ok(())
+    });
 }
 
 #[db_test]

@@ -324,6 +324,28 @@ async fn money_for_a_rejected_order_follows_the_corrected_order(world: World) {
     assert_eq!(issue_codes(&shop).await, json!([]));
 }
 
+#[db_test]
+async fn a_held_back_payment_is_listed_under_its_status(world: World) {
+    let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
+    let shop = shop_with(&world, &erp, "lookup");
+    let (order_id, _, payment) = pay_after_rejection(&world, &shop, &erp, &relay).await;
+    let processing = async || {
+        let page = shop.get("/v1/operations?status=processing").await;
+        let page = page.expect(200).json();
+        let listed = page["operations"].as_array().expect("a list").iter();
+        listed
+            .map(|one| one["operationId"].clone())
+            .collect::<Value>()
+    };
+
+    assert_eq!(operation(&shop, &payment).await["status"], "processing");
+    assert_eq!(processing().await, json!([payment]));
+
+    put_again(&shop, &order_id, "*").await.expect(200);
+    relay.drain(&world).await;
+    assert_eq!(processing().await, json!([]));
+}
+
 #[db_test(either)]
 async fn cancelling_a_rejected_order_asks_for_its_payment_back(world: World) {
     let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
