@@ -129,6 +129,18 @@ async fn a_return_raises_an_issue_until_it_is_refunded_or_replaced(world: World)
     }
     assert_eq!(open_issues().await, [""; 0]);
     assert_eq!(world.count("orders WHERE returned LIKE '%lineId%'"), 1);
+
+    // An open backorder is no return, and doesn't hide one.
+    let mut sent = order("3");
+    sent["items"][0]["lineId"] = json!("a");
+    create(&client, &sent).await;
+    relay(&world, &tryton, &[]).drain(&world).await;
+    tryton.ship("web/3", 1, None);
+    tryton.until("stock_shipment_out WHERE state = 'waiting'", 1);
+    tryton.follow_up("web/3", &[-1]);
+    assert_eq!(open_issues().await, [""; 0]);
+    receive(3);
+    assert_eq!(open_issues().await, ["3 goods_returned"]);
 }
 
 #[db_test]

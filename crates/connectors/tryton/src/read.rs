@@ -98,10 +98,12 @@ impl Session<'_> {
 }
 
 fn sale(row: &Json, now: Option<Timestamp>) -> Option<Sale> {
-    let lines: Vec<SaleLine> = oldest_first(row, "lines").filter_map(line).collect();
-    let shipments = oldest_first(row, "shipments")
+    let shipments: Vec<SaleShipment> = oldest_first(row, "shipments")
         .filter(|shipment| SHIPPED_STATES.contains(&state(shipment)))
         .filter_map(shipment)
+        .collect();
+    let lines: Vec<SaleLine> = oldest_first(row, "lines")
+        .filter_map(|row| line(row, &shipments))
         .collect();
 
     let is_processed = ["processing", "done"].contains(&state(row));
@@ -146,11 +148,13 @@ pub(super) fn oldest_first<'a>(row: &'a Json, field: &str) -> std::vec::IntoIter
     linked.into_iter()
 }
 
-fn line(row: &Json) -> Option<SaleLine> {
+/// Only the moves in `shipments` count as shipped. Those of a backorder have a shipment too.
+fn line(row: &Json, shipments: &[SaleShipment]) -> Option<SaleLine> {
     let shipped = records(row, "moves")
         .iter()
         .filter(|stock_move| state(stock_move) != "cancelled")
         .filter_map(shipped_part)
+        .filter(|part| shipments.iter().any(|one| one.id == part.shipment))
         .collect();
 
     Some(SaleLine {
@@ -209,6 +213,8 @@ pub(super) fn erp_id(record: &Json) -> Option<ErpId> {
 
 #[cfg(test)]
 mod tests {
+    use rust_decimal::Decimal;
+
     use super::*;
 
     #[test]
@@ -225,6 +231,25 @@ mod tests {
             let row = model::json::parse(row.as_bytes()).unwrap();
 
             assert_eq!(sale(&row, now.parse().ok()).unwrap().dispatch, expected);
+        }
+    }
+
+    #[test]
+    fn a_backorder_counts_as_shipped_once_it_has_left() {
+        for (state, expected) in [("waiting", 3), ("packed", 3), ("shipped", 5), ("done", 5)] {
+            let row = format!(
+                r#"{{"web_id":"web/1","state":"processing",
+                "lines":[{{"id":1,"quantity":5,"product":{{"code":"MUG"}},"moves":[
+                    {{"quantity":3,"shipment":"{SHIPMENT},1"}},
+                    {{"quantity":2,"shipment":"{SHIPMENT},2"}}]}}],
+                "shipments":[{{"id":1,"number":"1","state":"done"}},
+                    {{"id":2,"number":"2","state":"{state}"}}]}}"#
+            );
+            let row = model::json::parse(row.as_bytes()).unwrap();
+
+            let lines = sale(&row, None).unwrap().lines.unwrap();
+            let shipped: Decimal = lines[0].shipped.iter().map(|part| part.qty).sum();
+            assert_eq!(shipped, Decimal::from(expected), "{state}");
         }
     }
 }
