@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use connector::erp::mapping::Mappings;
-use connector::stock::{Claim, Figure, Figures, Stock};
+use connector::stock::{Claim, Figure, Figures, Stock, claims_of};
 use diesel::prelude::*;
 use rust_decimal::Decimal;
 
@@ -21,20 +21,14 @@ pub fn claims(
     mappings: &Mappings,
     now: db::Timestamp,
 ) -> Result<Vec<Claim>, DbError> {
-    let mut claims = Vec::new();
-    for line in pending::lines(db, tenant_id, now)? {
-        claims.extend(mappings.code_of_line(&line).map(|code| Claim {
-            code: code.to_owned(),
-            qty: line.qty,
-            unit: Some(line.unit.clone()),
-        }));
-    }
+    let mut claims = claims_of(&pending::orders(db, tenant_id, now)?, mappings);
     for (sku, qty) in reserved(db, tenant_id, None, now)? {
         let code = mappings.code_of(Some(&sku), None).unwrap_or(&sku);
         claims.push(Claim {
             code: code.to_owned(),
             qty: qty.into(),
             unit: None,
+            part_of: Vec::new(),
         });
     }
     Ok(claims)

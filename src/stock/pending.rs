@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use connector::erp::Content;
+use connector::stock::Ordered;
 use diesel::prelude::*;
 use diesel::sql_query;
 use diesel::sql_types::{Nullable, Text, Timestamp};
@@ -74,6 +75,8 @@ struct Amendment {
 
 #[derive(QueryableByName)]
 struct Line {
+    #[diesel(sql_type = Text)]
+    order_id: String,
     #[diesel(sql_type = Nullable<Text>)]
     sku: Option<String>,
     #[diesel(sql_type = Text)]
@@ -103,11 +106,12 @@ fn load(
         .load(conn))?)
 }
 
+/// The lines of each such amendment, with the quantity that it adds.
 fn added_by_dead_letter_amendments(
     db: &mut Db,
     tenant_id: &TenantId,
     except: Option<&OrderId>,
-) -> Result<Vec<OrderLine>, DbError> {
+) -> Result<Vec<Vec<Ordered>>, DbError> {
     let amendments: Vec<Amendment> = on_db!(db, |conn| sql_query(DEAD_LETTER_AMENDMENTS)
         .bind::<Text, _>(tenant_id)
         .bind::<Text, _>(except.map_or("", OrderId::as_str))
@@ -122,35 +126,42 @@ fn added_by_dead_letter_amendments(
             continue;
         };
         let changes = diff::between(&old, &new);
+        let mut lines = Vec::new();
         for line in &new.items {
             if line.kind != LineKind::Product || new.repeats_parent(line) {
                 continue;
             }
 
             let qty = changes.iter().map(|change| change.added_to(line)).sum();
-            added.push(OrderLine {
+            lines.push(Ordered {
                 qty,
-                ..line.clone()
+                ..Ordered::from(line)
             });
         }
+        added.push(lines);
     }
     Ok(added)
 }
 
-/// The lines that are pending for figures that were read at `since` or later.
-pub(super) fn lines(
+/// The lines of each order that are pending for figures that were read at `since` or later.
+pub(super) fn orders(
     db: &mut Db,
     tenant_id: &TenantId,
     since: db::Timestamp,
-) -> Result<Vec<OrderLine>, DbError> {
-    let mut lines = added_by_dead_letter_amendments(db, tenant_id, None)?;
+) -> Result<Vec<Vec<Ordered>>, DbError> {
+    let mut orders = added_by_dead_letter_amendments(db, tenant_id, None)?;
+
+    let mut by_order = BTreeMap::<String, Vec<Ordered>>::new();
     for line in load(db, tenant_id, since, None)? {
-        lines.push(OrderLine {
+        let stored: OrderLine = order::read(&line.document)?;
+        let ordered = Ordered {
             qty: line.quantity()?,
-            ..order::read(&line.document)?
-        });
+            ..Ordered::from(&stored)
+        };
+        by_order.entry(line.order_id).or_default().push(ordered);
     }
-    Ok(lines)
+    orders.extend(by_order.into_values());
+    Ok(orders)
 }
 
 /// The pending quantities by SKU, without those of the order `except`. They are complete for the
@@ -172,7 +183,8 @@ pub(super) fn sums(
         let qty = line.quantity()?;
         add(line.sku, qty.into());
     }
-    for line in added_by_dead_letter_amendments(db, tenant_id, except)? {
+    let amendments = added_by_dead_letter_amendments(db, tenant_id, except)?;
+    for line in amendments.into_iter().flatten() {
         add(line.sku, line.qty.into());
     }
     Ok(sums)

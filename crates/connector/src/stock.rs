@@ -1,9 +1,12 @@
 //! The stock figures that ERPs report, and the products that shops keep stock of.
 
 use std::collections::BTreeMap;
+use std::iter::successors;
 
+use model::order::OrderLine;
 use rust_decimal::Decimal;
 
+use crate::erp::mapping::Mappings;
 use crate::price_sync::ShopPrice;
 
 mod erp_stock;
@@ -87,12 +90,59 @@ pub struct Catalogue {
 pub struct Ordered {
     /// The line's `lineId`.
     pub line_id: Option<String>,
+    /// The line's `parentLineId`.
+    pub parent_line_id: Option<String>,
     /// The line's `sku`, after the shop's mapping.
     pub sku: Option<String>,
     /// The line's `variantId`.
     pub variant_id: Option<String>,
-    /// The number of pieces.
+    /// The quantity.
     pub qty: Decimal,
+    /// The code of the quantity's unit.
+    pub unit: String,
+}
+
+impl From<&OrderLine> for Ordered {
+    fn from(line: &OrderLine) -> Ordered {
+        Ordered {
+            line_id: line.line_id.clone(),
+            parent_line_id: line.parent_line_id.clone(),
+            sku: line.sku.clone(),
+            variant_id: line.variant_id.clone(),
+            qty: line.qty,
+            unit: line.unit.clone(),
+        }
+    }
+}
+
+/// The goods of these orders, each given as its lines, under the ERP's product codes.
+#[must_use]
+pub fn claims_of(orders: &[Vec<Ordered>], mappings: &Mappings) -> Vec<Claim> {
+    let code_of = |line: &Ordered| {
+        let code = mappings.code_of(line.sku.as_deref(), line.variant_id.as_deref());
+        code.map(str::to_owned)
+    };
+
+    let mut claims = Vec::new();
+    for lines in orders {
+        let by_id: BTreeMap<&str, &Ordered> = lines
+            .iter()
+            .filter_map(|line| Some((line.line_id.as_deref()?, line)))
+            .collect();
+        let parent = |line: &Ordered| by_id.get(line.parent_line_id.as_deref()?).copied();
+
+        for line in lines {
+            // A shop's payload isn't validated, so its lines can be each other's parents.
+            let bundles = successors(parent(line), |bundle| parent(bundle)).take(lines.len());
+            claims.extend(code_of(line).map(|code| Claim {
+                code,
+                qty: line.qty,
+                unit: Some(line.unit.clone()),
+                part_of: bundles.filter_map(code_of).collect(),
+            }));
+        }
+    }
+    claims
 }
 
 /// How a shop counts the stock of a product.

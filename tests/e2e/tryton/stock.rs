@@ -123,6 +123,7 @@ async fn grams_are_taken_from_a_stock_in_kilograms(world: World) {
         code: "TEE-BLK-M".to_owned(),
         qty: qty.into(),
         unit: Some(unit.to_owned()),
+        part_of: Vec::new(),
     };
     stock.subtract(&[pending(1000, "GRM"), pending(3, "C62")]);
     assert_eq!(stock.figures()["TEE-BLK-M"], Figure::Quantity((-8).into()));

@@ -200,3 +200,32 @@ async fn a_kit_and_its_component_lose_each_others_unexported_orders(world: World
     });
     assert_eq!(mugs_and_pairs().await, [7, 3]);
 }
+
+#[db_test(either)]
+async fn a_bundle_that_is_a_kit_takes_its_components_once(world: World) {
+    let fixture = Fixture::new(&world, 4, 4);
+    fixture.store.with(|store| store.add(2, "PAIR", 2));
+    fixture
+        .erp
+        .with(|erp| erp.on_hand.insert("PAIR".to_owned(), 2));
+    let orders_mugs_and_pairs = async || {
+        assert_eq!(fixture.round().await, None);
+        (world.count("orders"), [1, 2].map(|id| fixture.quantity(id)))
+    };
+
+    fixture.store.with(|store| {
+        deduct_before_purchase(store);
+        let mut bundle = store.orders[0]["line_items"][0].clone();
+        bundle["sku"] = json!("PAIR");
+        let part = json!({"id": 900, "name": "Mug", "product_id": 1, "sku": "ABC", "quantity": 2,
+            "total": "0.00", "total_tax": "0.00", "bundled_by": bundle["id"]});
+        store.orders[0]["line_items"] = json!([bundle, part]);
+    });
+    assert_eq!(orders_mugs_and_pairs().await, (0, [2, 1]));
+
+    fixture.store.with(|store| {
+        store.orders[0]["status"] = json!("processing");
+        store.orders[0]["date_modified_gmt"] = json!("2026-12-18T11:00:00");
+    });
+    assert_eq!(orders_mugs_and_pairs().await, (1, [2, 1]));
+}

@@ -3,7 +3,7 @@
 //! A box is a kit of two tins, and a tin one of 250 g of tea, which the ERP keeps in kg. An order for
 //! a box takes 0.5 of the tea, and so does one for 500 g. Either leaves two tins less to sell.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use model::order::counts_pieces;
@@ -43,6 +43,8 @@ pub struct Claim {
     pub qty: Decimal,
     /// The code of the quantity's unit. `None` for the unit in which the ERP keeps the product.
     pub unit: Option<String>,
+    /// The ERP's codes of the bundles that the goods were ordered in. Each has a claim of its own.
+    pub part_of: Vec<String>,
 }
 
 /// The products of an ERP, by their ids there.
@@ -75,18 +77,24 @@ impl Stock {
         }
     }
 
-    /// Takes the goods of these claims. One for an unknown code takes nothing.
+    /// Takes the goods of these claims. One for an unknown code takes nothing, and neither does the
+    /// part of a bundle whose kit takes it.
     pub fn subtract(&mut self, claims: &[Claim]) {
-        let mut by_code = HashMap::<&str, Vec<&Claim>>::new();
-        for claim in claims {
-            by_code.entry(&claim.code).or_default().push(claim);
+        let mut by_code = HashMap::<&str, Vec<(i64, &StockedProduct)>>::new();
+        for (id, product) in &self.0 {
+            if let Some(code) = &product.code {
+                by_code.entry(code).or_default().push((*id, product));
+            }
         }
+        let with_code = |code: &String| by_code.get(code.as_str()).into_iter().flatten();
 
         let mut taken = Vec::new();
-        for (id, product) in &self.0 {
-            let claims = product.code.as_deref().and_then(|code| by_code.get(code));
-            for claim in claims.into_iter().flatten() {
-                taken.push((*id, product.in_own_unit(claim)));
+        for claim in claims {
+            for (id, product) in with_code(&claim.code) {
+                let mut bundles = claim.part_of.iter().flat_map(with_code);
+                if !bundles.any(|(bundle, _)| self.contains(*bundle, *id)) {
+                    taken.push((*id, product.in_own_unit(claim)));
+                }
             }
         }
 
@@ -124,6 +132,18 @@ impl Stock {
             Some(kits.round_dp(DIGITS).floor())
         });
         kits.min()
+    }
+
+    /// Whether a product is a component of a kit, at any depth. It can be a kit itself.
+    fn contains(&self, kit: i64, product: i64) -> bool {
+        let mut found = BTreeSet::new();
+        let mut unopened = vec![kit];
+
+        while let Some(id) = unopened.pop() {
+            let components = self.0.get(&id).into_iter().flat_map(|kit| &kit.components);
+            unopened.extend(components.map(|(id, _)| *id).filter(|id| found.insert(*id)));
+        }
+        found.contains(&product)
     }
 
     /// What leaves the warehouse for one unit of a product: itself, or its components at any depth.
@@ -166,6 +186,8 @@ impl StockedProduct {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::erp::mapping::Mappings;
+    use crate::stock::{Ordered, claims_of};
 
     fn decimal(text: &str) -> Decimal {
         text.parse().unwrap()
@@ -215,6 +237,7 @@ mod tests {
                 code: code.to_owned(),
                 qty: decimal(qty),
                 unit: unit.map(str::to_owned),
+                part_of: Vec::new(),
             };
             let mut stock = stock();
             stock.subtract(&[claim]);
@@ -239,5 +262,45 @@ mod tests {
             ["TEA", "TIN", "BOX"].map(|code| figures[code]),
             [3, 3, 1].map(|qty| Figure::Quantity(qty.into()))
         );
+    }
+
+    #[test]
+    fn a_kit_takes_the_parts_of_its_bundle_once() {
+        // Each line is `SKU` or `SKU<PARENT`, for one unit. A semicolon separates orders.
+        for (orders, tea_eggs) in [
+            ("BOX TIN<BOX TEA<BOX", ["2", "24"]),
+            ("BOX OTHER<BOX TEA<OTHER", ["2", "24"]),
+            ("BOX EGG<BOX", ["2", "12"]),
+            ("BOX TEA", ["1", "24"]),
+            ("BOX; TEA<BOX", ["1", "24"]),
+            ("LABEL TEA<LABEL", ["2", "24"]),
+            ("TEA<EGG EGG<TEA", ["2", "12"]),
+        ] {
+            let line = |text: &str| {
+                let mut names = text.split('<').map(str::to_owned);
+                let sku = names.next();
+                Ordered {
+                    line_id: sku.clone(),
+                    parent_line_id: names.next(),
+                    sku,
+                    variant_id: None,
+                    qty: Decimal::ONE,
+                    unit: PIECE.to_owned(),
+                }
+            };
+            let lines: Vec<Vec<Ordered>> = orders
+                .split("; ")
+                .map(|order| order.split(' ').map(line).collect())
+                .collect();
+            let mut stock = stock();
+            stock.subtract(&claims_of(&lines, &Mappings::default()));
+
+            let figures = stock.figures();
+            assert_eq!(
+                ["TEA", "EGG"].map(|code| figures[code]),
+                tea_eggs.map(|qty| Figure::Quantity(decimal(qty))),
+                "{orders}"
+            );
+        }
     }
 }

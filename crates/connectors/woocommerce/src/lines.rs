@@ -187,7 +187,7 @@ fn product(of: &Json, unit: Decimal, settings: &Settings) -> Result<Vec<Line>, S
 }
 
 /// The parent line in a bundle or composite product, under the names that plugins use.
-fn parent(of: &Json) -> Option<String> {
+pub(super) fn parent(of: &Json) -> Option<String> {
     let names = ["bundled_by", "composite_parent", "mnm_child_of"];
     names
         .into_iter()

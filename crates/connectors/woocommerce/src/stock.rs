@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use connector::http::Response;
 use connector::outcome::shortened;
-use connector::stock::{Ordered, Product, ProductId, ShopStock};
+use connector::stock::{Ordered, PIECE, Product, ProductId, ShopStock};
 use model::json::Json;
 use rust_decimal::Decimal;
 use serde_json::json;
@@ -12,7 +12,7 @@ use serde_json::json;
 use super::goods::{self, Variation};
 use super::read::{id, list, number, text};
 use super::settings::SkuEntry;
-use super::{Settings, api, price};
+use super::{Settings, api, lines, price};
 
 /// The most products that the shop returns at once.
 pub(super) const PAGE: usize = 100;
@@ -231,9 +231,11 @@ pub(super) fn ordered(order: &Json, channel: &str, settings: &Settings) -> Vec<O
     let line = |line: &Json| {
         Some(Ordered {
             line_id: id(line),
+            parent_line_id: lines::parent(line),
             sku: goods::sku(line, settings),
             variant_id: Variation::of(line).map(|variation| variation.variant_id(channel)),
             qty: number(line, "quantity")?.abs(),
+            unit: PIECE.to_owned(),
         })
     };
     list(order, "line_items")

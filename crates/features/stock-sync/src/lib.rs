@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use connector::Failure;
 use connector::erp::mapping::Mappings;
 use connector::shop::{ShopApi, ShopError};
-use connector::stock::{Catalogue, Claim, Figure, Figures, Ordered, PIECE, Progress, Stock};
+use connector::stock::{Catalogue, Figure, Figures, Progress, Stock, claims_of};
 use inbox::{Inbox, ShopApis};
 use order_service::background;
 use order_service::commands::Service;
@@ -491,19 +491,6 @@ pub fn disable_prices(db: &mut Db, tenant_id: &TenantId, channel: &str) -> Resul
         of_shop::set(db, &shop, IssueCode::PricesSkipped, None)?;
     }
     Ok(was_enabled)
-}
-
-/// The goods of these lines, under the ERP's product codes.
-fn claims_of(lines: &[Ordered], mappings: &Mappings) -> Vec<Claim> {
-    let claim = |line: &Ordered| {
-        let code = mappings.code_of(line.sku.as_deref(), line.variant_id.as_deref())?;
-        Some(Claim {
-            code: code.to_owned(),
-            qty: line.qty,
-            unit: Some(PIECE.to_owned()),
-        })
-    };
-    lines.iter().filter_map(claim).collect()
 }
 
 /// By how much each quantity has fallen, if it has.

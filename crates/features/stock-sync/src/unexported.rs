@@ -19,13 +19,13 @@ use super::unimported::{self, Fetched};
 /// The most orders of each kind that a round reads. With more, it only lowers quantities.
 const MAX_ORDERS: u16 = 500;
 
-/// The order lines that a round has to allow for, besides the ERP's figures and the outbox.
+/// The lines of each order that a round has to allow for, besides the ERP's figures and the outbox.
 pub(super) struct Unexported {
     /// Deducted by any shop of the tenant for orders that are no purchases yet, or for purchases
     /// that a preview has not imported. The ERP does not count them.
-    pub(super) held: Vec<Ordered>,
+    pub(super) held: Vec<Vec<Ordered>>,
     /// In orders that wait in the inbox or have an issue. The ERP may or may not count them.
-    pub(super) in_doubt: Vec<Ordered>,
+    pub(super) in_doubt: Vec<Vec<Ordered>>,
     /// Whether these are all the lines. If not, there were too many orders to read.
     pub(super) is_complete: bool,
 }
@@ -53,9 +53,9 @@ pub(super) fn read(
         None => BTreeMap::new(),
     };
 
-    let mut held = holding_orders.concat();
+    let mut held = holding_orders.clone();
     for payload in to_import.values() {
-        held.extend(connector.ordered(payload, &shop.channel, &shop.settings));
+        held.push(connector.ordered(payload, &shop.channel, &shop.settings));
     }
 
     let mut in_doubt = Vec::new();
@@ -63,12 +63,12 @@ pub(super) fn read(
         let order_id = connector.order_id(payload);
         let is_counted = order_id.is_some_and(|order_id| to_import.contains_key(&order_id));
         if !is_counted {
-            in_doubt.extend(connector.ordered(payload, &shop.channel, &shop.settings));
+            in_doubt.push(connector.ordered(payload, &shop.channel, &shop.settings));
         }
     }
     for order_id in &with_issues {
         let key = shop.order_key(order_id);
-        in_doubt.extend(lines_in_doubt(db, shop, connector, &key)?);
+        in_doubt.push(lines_in_doubt(db, shop, connector, &key)?);
     }
 
     // A list that has reached its limit may have been cut off.
@@ -122,7 +122,7 @@ fn lines_in_doubt(
         (Some(payload), _) => connector.ordered(&payload, &shop.channel, &shop.settings),
         // The snapshot can expire while an edit that the ERP has rejected is still open. Our order
         // has that edit, so its lines stand in for the shop's.
-        (None, Some(ours)) => ours.items.iter().map(to_ordered).collect(),
+        (None, Some(ours)) => ours.items.iter().map(Ordered::from).collect(),
         (None, None) => Vec::new(),
     };
 
@@ -141,15 +141,6 @@ fn lines_in_doubt(
     }
 
     Ok(lines)
-}
-
-fn to_ordered(line: &OrderLine) -> Ordered {
-    Ordered {
-        line_id: line.line_id.clone(),
-        sku: line.sku.clone(),
-        variant_id: line.variant_id.clone(),
-        qty: line.qty,
-    }
 }
 
 /// The content of our order, unless the order is not imported, or is no longer a sale.
