@@ -127,4 +127,17 @@ async fn grams_are_taken_from_a_stock_in_kilograms(world: World) {
     };
     stock.subtract(&[pending(1000, "GRM"), pending(3, "C62")]);
     assert_eq!(stock.figures()["TEE-BLK-M"], Figure::Quantity((-8).into()));
+
+    tryton.execute(
+        "UPDATE product_template SET sale_uom = (SELECT id FROM product_uom WHERE symbol = 'g') \
+         WHERE code = 'TEE-BLK-M'",
+    );
+    let kept_and_sold = async || {
+        let stock = self::stock(&world, &tryton, &[])
+            .await
+            .expect("Tryton responds");
+        [stock.figures(), stock.figures_in_pieces()].map(|figures| figures["TEE-BLK-M"])
+    };
+    let expected = [-4, -4000].map(|qty| Figure::Quantity(qty.into()));
+    assert_eq!(kept_and_sold().await, expected);
 }

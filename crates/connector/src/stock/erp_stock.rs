@@ -17,6 +17,10 @@ pub const PIECE: &str = "C62";
 /// A quotient is rounded to the decimals that a quantity of an order can have.
 const DIGITS: u32 = 6;
 
+/// A number of pieces has fewer decimals, so that a rounded quotient doesn't cost a whole piece:
+/// 1.833333 dozen are 22.
+const PIECE_DIGITS: u32 = 3;
+
 /// The size of a product's unit in the units of orders, by their code: `GRM` is 1000 for a product
 /// in kg. A unit that isn't listed is taken to be the product's.
 pub type UnitSizes = Arc<HashMap<String, Decimal>>;
@@ -103,9 +107,19 @@ impl Stock {
         }
     }
 
-    /// The figure of each code.
+    /// The figure of each code, in the product's unit.
     #[must_use]
     pub fn figures(&self) -> Figures {
+        self.figures_in(|_, quantity| quantity)
+    }
+
+    /// The figure of each code, in the pieces that a shop sells: 24 eggs are 2 if a piece is a dozen.
+    #[must_use]
+    pub fn figures_in_pieces(&self) -> Figures {
+        self.figures_in(StockedProduct::in_pieces)
+    }
+
+    fn figures_in(&self, unit: fn(&StockedProduct, Decimal) -> Decimal) -> Figures {
         let mut figures = Figures::new();
         for (id, product) in &self.0 {
             let Some(code) = &product.code else {
@@ -114,8 +128,12 @@ impl Stock {
 
             let figure = match product.quantity {
                 None => Figure::Untracked,
-                Some(quantity) if product.components.is_empty() => Figure::Quantity(quantity),
-                Some(quantity) => Figure::Quantity(self.complete_kits(*id).unwrap_or(quantity)),
+                Some(quantity) if product.components.is_empty() => {
+                    Figure::Quantity(unit(product, quantity))
+                }
+                Some(quantity) => {
+                    Figure::Quantity(unit(product, self.complete_kits(*id).unwrap_or(quantity)))
+                }
             };
             figures
                 .entry(code.clone())
@@ -173,6 +191,15 @@ impl Stock {
 }
 
 impl StockedProduct {
+    fn in_pieces(&self, quantity: Decimal) -> Decimal {
+        match self.unit_sizes.get(PIECE) {
+            Some(size) if *size != Decimal::ONE => {
+                quantity.saturating_mul(*size).round_dp(PIECE_DIGITS)
+            }
+            _ => quantity,
+        }
+    }
+
     fn in_own_unit(&self, claim: &Claim) -> Decimal {
         let size = claim.unit.as_deref().and_then(|unit| {
             let of_piece = self.unit_sizes.get(PIECE).filter(|_| counts_pieces(unit));
@@ -301,6 +328,37 @@ mod tests {
                 tea_eggs.map(|qty| Figure::Quantity(decimal(qty))),
                 "{orders}"
             );
+        }
+    }
+
+    #[test]
+    fn a_shop_is_offered_the_pieces_that_it_sells() {
+        let twelve = decimal("12");
+        for (size, on_hand, sold, expected) in [
+            (Some(Decimal::ONE / twelve), "24", "0", "2"),
+            (Some(Decimal::ONE / twelve), "24", "1", "1"),
+            (Some(Decimal::ONE / twelve), "18", "1", "0.5"),
+            (Some(twelve), "2", "2", "22"),
+            (Some(Decimal::ONE), "2.9999", "1", "1.9999"),
+            (None, "24", "1", "23"),
+        ] {
+            let sizes = size.map(|size| (PIECE.to_owned(), size));
+            let eggs = StockedProduct {
+                code: Some("EGG".to_owned()),
+                quantity: Some(decimal(on_hand)),
+                unit_sizes: Arc::new(sizes.into_iter().collect()),
+                components: Vec::new(),
+            };
+            let mut stock = Stock(BTreeMap::from([(1, eggs)]));
+            stock.subtract(&[Claim {
+                code: "EGG".to_owned(),
+                qty: decimal(sold),
+                unit: Some(PIECE.to_owned()),
+                part_of: Vec::new(),
+            }]);
+
+            let offered = stock.figures_in_pieces()["EGG"];
+            assert_eq!(offered, Figure::Quantity(decimal(expected)), "{size:?}");
         }
     }
 }

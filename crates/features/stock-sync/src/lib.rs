@@ -402,10 +402,10 @@ impl StockSyncer {
             .read_available(&shop.tenant_id, progress, store)
             .await?;
         stock.subtract(&claims_of(&unexported.held, &mappings));
-        facts.available = stock.figures();
+        facts.available = stock.figures_in_pieces();
 
         stock.subtract(&claims_of(&unexported.in_doubt, &mappings));
-        facts.in_doubt = decreases(&facts.available, stock.figures());
+        facts.in_doubt = decreases(&facts.available, stock.figures_in_pieces());
         Ok(())
     }
 
