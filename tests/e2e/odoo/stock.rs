@@ -203,5 +203,12 @@ async fn a_kit_has_what_quotations_and_pending_orders_leave_of_its_components(wo
         unit: Some("GRM".to_owned()),
         part_of: Vec::new(),
     };
-    assert_eq!(tins(&[pending]).await, pieces(6));
+    let pending = [pending];
+    assert_eq!(tins(&pending).await, pieces(6));
+
+    odoo.staff(
+        "uom.uom/write",
+        &json!({"ids": [gram], "vals": {"active": false}}),
+    );
+    assert_eq!(tins(&pending).await, pieces(6), "grams are archived");
 }

@@ -140,4 +140,8 @@ async fn grams_are_taken_from_a_stock_in_kilograms(world: World) {
     };
     let expected = [-4, -4000].map(|qty| Figure::Quantity(qty.into()));
     assert_eq!(kept_and_sold().await, expected);
+
+    // The draft's line and the open move are in grams.
+    tryton.execute("UPDATE product_uom SET active = false WHERE symbol = 'g'");
+    assert_eq!(kept_and_sold().await, expected);
 }

@@ -11,7 +11,7 @@ use model::money;
 use rust_decimal::Decimal;
 
 use super::Session;
-use super::value::{id, list};
+use super::value::{condition, id, list};
 
 struct Unit {
     /// Only units of one category can be converted.
@@ -20,7 +20,7 @@ struct Unit {
     factor: Decimal,
 }
 
-/// All units of measure.
+/// All units of measure, including the archived ones, which lines and moves can still have.
 pub(super) struct Units {
     by_id: HashMap<i64, Unit>,
     /// The unit that an order's line gets, by UN/ECE code.
@@ -29,10 +29,14 @@ pub(super) struct Units {
 
 impl Session<'_> {
     pub(super) async fn all_units(&self) -> Result<Units, Failure> {
-        let fields = ["symbol", "category", "factor"];
-        let rows = self.rest.search("product.uom", list([]), &fields).await?;
+        let fields = ["symbol", "category", "factor", "active"];
+        let any = condition("active", "in", list([true, false].map(Json::Bool)));
+        let rows = self
+            .rest
+            .search("product.uom", list([any]), &fields)
+            .await?;
 
-        let (mut by_id, mut ids_by_code) = (HashMap::new(), HashMap::new());
+        let (mut by_id, mut ids_by_code) = (HashMap::new(), HashMap::<String, i64>::new());
         for row in &rows {
             let (Some(unit_id), Some(factor)) = (id(row, &["id"]), factor(row)) else {
                 continue;
@@ -40,7 +44,11 @@ impl Session<'_> {
             let category = id(row, &["category"]);
             by_id.insert(unit_id, Unit { category, factor });
 
-            if let Some(code) = row.text("symbol").and_then(of_symbol) {
+            // An archived unit yields its symbol to an active one.
+            let is_active = row.get("active").and_then(Json::as_bool) == Some(true);
+            if let Some(code) = row.text("symbol").and_then(of_symbol)
+                && (is_active || !ids_by_code.contains_key(code))
+            {
                 ids_by_code.insert(code.to_owned(), unit_id);
             }
         }

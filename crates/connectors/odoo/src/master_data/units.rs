@@ -65,9 +65,10 @@ impl Units {
         Ok(Units { by_id, ids_by_code })
     }
 
-    /// Fetches all units, for sales whose orders are not at hand.
+    /// Fetches all units, for sales whose orders are not at hand. Sales and kits can still use an
+    /// archived unit, so those are included.
     pub(crate) async fn all(session: &Session<'_>) -> Result<Units, Failure> {
-        let by_id = search(&session.api, json!([])).await?;
+        let by_id = search(&session.api, json!([["active", "in", [true, false]]])).await?;
 
         // The cache recognises a request by its text, so the ids need a fixed order.
         let mut ids: Vec<i64> = by_id.keys().copied().collect();
