@@ -109,7 +109,7 @@ impl Difference {
             C::PaymentDiffers | C::PayoutStopped => &[D::NetPaid],
             C::ShipmentMissing => &[D::LostShipment, D::TooFewGoods, D::TooManyGoods, D::Content],
             C::InvoiceMissing => &[D::LostInvoice],
-            C::InvoicingIncomplete | C::RefundMayBeDiscount => &[D::NotInvoiced],
+            C::InvoicingIncomplete => &[D::NotInvoiced],
 
             // The ledger's issues. The goods of an underpaid order wait.
             C::PaidNotRefunded => &[D::NetSale],
@@ -136,6 +136,8 @@ impl Difference {
                 D::GoodsTooEarly,
             ],
             C::RefundedGoodsUnclear => &[D::TooFewGoods, D::NotInvoiced],
+            // This one leaves open whether the customer is still owed the discount.
+            C::RefundMayBeDiscount => &[D::NetSale, D::NotInvoiced],
 
             // An ERP may credit a return by itself, so its books are judged only after the return.
             C::GoodsReturned => &[D::TooFewGoods, D::EditedBooks],
