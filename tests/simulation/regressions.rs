@@ -77,6 +77,38 @@ fn a_piece_that_is_refunded_after_a_discount_does_not_ship() {
     }
 }
 
+/// The coupon takes 8 off the order, and a mug then costs 8 too.
+#[test]
+fn a_discount_that_equals_a_refunded_piece_is_reported_as_owed_after_the_answer() {
+    let open_codes = |world: &World| -> Vec<IssueCode> {
+        let issues = world.service.open_issues();
+        issues.iter().map(|issue| issue.code).collect()
+    };
+    let steps = [Event::Discount(Discount::Coupon), RefundPiece(0)].map(Step::plain);
+
+    for invoice in [InvoiceWhen::Paid, InvoiceWhen::Shipped] {
+        let setup = Setup {
+            ordered: [3, 1],
+            invoice: Some(invoice),
+            pays_out: false,
+            ..BY_CARD
+        };
+        assert_properties_hold(setup, &steps);
+
+        let mut world = World::new(setup, None);
+        for step in steps {
+            world.play(step);
+        }
+        world.catch_up();
+        assert_eq!(open_codes(&world), [IssueCode::RefundMayBeDiscount]);
+
+        world.play(Step::plain(Event::Answer));
+        world.catch_up();
+        assert_eq!(open_codes(&world), [IssueCode::PaidNotRefunded]);
+        assert_eq!(world.service.ledger.refund_due(), Some(8.into()));
+    }
+}
+
 #[test]
 fn a_lost_parcel_that_staff_enter_again_under_another_number_counts_once() {
     let events = [
