@@ -7,6 +7,7 @@ use actix_web::HttpResponse;
 use actix_web::http::header::CONTENT_DISPOSITION;
 use actix_web::web::{self, Bytes};
 use chrono::NaiveDate;
+use futures_util::future::{OptionFuture, join};
 use futures_util::{StreamExt, stream};
 use order_service::connections::time_zone::Tz;
 use order_service::db::Timestamp;
@@ -91,15 +92,15 @@ where
             return Ok::<_, io::Error>(None);
         };
         let is_last = rest.is_none();
-        let job = web::block(move || (encoder.append(&rows, is_last), encoder));
-        let (bytes, encoder) = job.await.map_err(io::Error::other)?;
 
-        let mut next = None;
-        if let Some(state) = rest {
-            let batch = next_batch(state).await;
-            let (rows, rest) = batch.map_err(|problem| io::Error::other(problem.detail))?;
-            next = Some((encoder, rows.into(), rest));
-        }
+        // One batch is encoded while the next is read.
+        let job = web::block(move || (encoder.append(&rows, is_last), encoder));
+        let (written, read) = join(job, OptionFuture::from(rest.map(next_batch))).await;
+        let (bytes, encoder) = written.map_err(io::Error::other)?;
+
+        let read = read.transpose();
+        let read = read.map_err(|problem| io::Error::other(problem.detail))?;
+        let next = read.map(|(rows, rest)| (encoder, rows.into(), rest));
         Ok(Some((Bytes::from(bytes?), next)))
     });
 
