@@ -9,6 +9,6 @@ DO $$ BEGIN
     ALTER TABLE orders ADD COLUMN to_ship_since TIMESTAMP;
     CREATE INDEX orders_backdated ON orders (tenant_id, placed_at, created_at)
         WHERE placed_at IS NOT NULL;
-    CREATE INDEX orders_to_ship ON orders (tenant_id, to_ship_since)
+    CREATE INDEX orders_to_ship ON orders (tenant_id, to_ship_since, created_at, order_id)
         WHERE to_ship_since IS NOT NULL;
 END $$;

@@ -9,9 +9,10 @@ DO $$ BEGIN
         ON orders (tenant_id, currency, status, payment_status, fulfilment, created_at NULLS FIRST, order_id)
         WHERE currency IS NOT NULL;
 
-    DROP INDEX orders_to_ship;
-    CREATE INDEX orders_to_ship ON orders (tenant_id, to_ship_since, created_at, order_id)
-        WHERE to_ship_since IS NOT NULL;
+    -- With created_at, a later page of changed orders skips the earlier pages without reading their rows.
+    DROP INDEX orders_changed;
+    CREATE INDEX orders_changed ON orders (tenant_id, updated_at, created_at) WHERE version > 1;
+
     DROP INDEX orders_with_debt;
     CREATE INDEX orders_with_debt ON orders (tenant_id, payment_status, currency, debt, created_at, order_id)
         WHERE debt <> 0;

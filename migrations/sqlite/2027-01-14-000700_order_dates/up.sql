@@ -8,10 +8,10 @@ ALTER TABLE orders ADD COLUMN placed_at TIMESTAMP;
 ALTER TABLE orders ADD COLUMN to_ship_since TIMESTAMP;
 CREATE INDEX orders_backdated ON orders (tenant_id, placed_at, created_at)
     WHERE placed_at IS NOT NULL;
-CREATE INDEX orders_to_ship ON orders (tenant_id, to_ship_since)
+CREATE INDEX orders_to_ship ON orders (tenant_id, to_ship_since, created_at, order_id)
     WHERE to_ship_since IS NOT NULL;
 
 INSERT INTO sqlite_stat1 (tbl, idx, stat) VALUES
     ('orders', 'orders_backdated', '10000 1250 1 1 noskipscan'),
-    ('orders', 'orders_to_ship', '10000 1250 1 noskipscan');
+    ('orders', 'orders_to_ship', '10000 1250 1 1 1 noskipscan');
 ANALYZE sqlite_schema;

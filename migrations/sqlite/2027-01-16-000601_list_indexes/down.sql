@@ -4,16 +4,16 @@ DROP INDEX reservations_by_time;
 DROP INDEX operations_failed;
 DROP INDEX operations_by_command;
 DROP INDEX orders_with_debt;
-DROP INDEX orders_to_ship;
+DROP INDEX orders_changed;
 DROP INDEX orders_by_state;
 
 CREATE INDEX orders_with_debt ON orders (tenant_id, payment_status, currency, debt) WHERE debt <> 0;
-CREATE INDEX orders_to_ship ON orders (tenant_id, to_ship_since) WHERE to_ship_since IS NOT NULL;
+CREATE INDEX orders_changed ON orders (tenant_id, updated_at) WHERE version > 1;
 CREATE INDEX orders_with_rare_status ON orders (tenant_id, created_at, order_id)
     WHERE status <> 'accepted' AND status <> 'confirmed';
 
 INSERT INTO sqlite_stat1 (tbl, idx, stat) VALUES
     ('orders', 'orders_with_debt', '10000 1250 625 312 1 noskipscan'),
-    ('orders', 'orders_to_ship', '10000 1250 1 noskipscan'),
+    ('orders', 'orders_changed', '10000 1250 1 noskipscan'),
     ('orders', 'orders_with_rare_status', '10000 1250 1 1 noskipscan');
 ANALYZE sqlite_schema;

@@ -4,9 +4,10 @@ DROP INDEX orders_with_rare_status;
 CREATE INDEX orders_by_state
     ON orders (tenant_id, currency, status, payment_status, fulfilment, created_at, order_id);
 
-DROP INDEX orders_to_ship;
-CREATE INDEX orders_to_ship ON orders (tenant_id, to_ship_since, created_at, order_id)
-    WHERE to_ship_since IS NOT NULL;
+-- With created_at, a later page of changed orders skips the earlier pages without reading their rows.
+DROP INDEX orders_changed;
+CREATE INDEX orders_changed ON orders (tenant_id, updated_at, created_at) WHERE version > 1;
+
 DROP INDEX orders_with_debt;
 CREATE INDEX orders_with_debt ON orders (tenant_id, payment_status, currency, debt, created_at, order_id)
     WHERE debt <> 0;
@@ -22,7 +23,7 @@ CREATE INDEX reservations_by_expiry ON reservations (tenant_id, expires_at) WHER
 
 INSERT INTO sqlite_stat1 (tbl, idx, stat) VALUES
     ('orders', 'orders_by_state', '1000000 125000 125000 62500 31250 15625 1 1 noskipscan'),
-    ('orders', 'orders_to_ship', '10000 1250 1 1 1 noskipscan'),
+    ('orders', 'orders_changed', '10000 1250 1 1 noskipscan'),
     ('orders', 'orders_with_debt', '10000 1250 625 312 1 1 1 noskipscan'),
     ('operations', 'operations_by_command', '10000 1250 625 1 1 noskipscan'),
     ('operations', 'operations_failed', '10000 1250 1 1 noskipscan'),
