@@ -120,15 +120,17 @@ const CHANGED: &str = "orders.version > 1 AND orders.updated_at < '9999-12-31'";
 const CHANGED_IN_LIST_ORDER: &str = "orders.version + 0 > 1";
 
 /// The orders with an open rejection, an unresolved operation or a stored issue. An issue has our id
-/// of an order that lacks the shop's. Each `?` is the tenant.
+/// of an order that lacks the shop's. Each `?` is the tenant. For a join in place of each lookup,
+/// PostgreSQL would read all orders.
 const NEEDS_ATTENTION: &str = "orders.order_id IN ( \
     SELECT order_id FROM orders rejected WHERE tenant_id = ? AND status = 'rejected' AND given_up_at IS NULL \
     UNION SELECT order_id FROM operations WHERE tenant_id = ? AND status = 'unresolved' \
-    UNION SELECT own.order_id FROM issues JOIN orders own USING (tenant_id, channel, external_order_id) \
-        WHERE issues.tenant_id = ? AND issues.state = 'open' \
-    UNION SELECT own.order_id FROM issues JOIN orders own ON own.tenant_id = issues.tenant_id \
-        AND own.order_id = issues.external_order_id AND own.external_order_id IS NULL \
-        WHERE issues.tenant_id = ? AND issues.state = 'open')";
+    UNION SELECT coalesce( \
+        (SELECT order_id FROM orders own WHERE own.tenant_id = ? \
+            AND own.channel = issues.channel AND own.external_order_id = issues.external_order_id), \
+        (SELECT order_id FROM orders own WHERE own.tenant_id = ? \
+            AND own.order_id = issues.external_order_id AND own.external_order_id IS NULL)) \
+        FROM issues WHERE tenant_id = ? AND state = 'open')";
 
 /// The orders with a message that waits for the ERP.
 const WAITING: &str = "orders.order_id IN (SELECT order_id FROM outbox \
