@@ -129,13 +129,14 @@ fn constraints(postgres: &Database) -> Vec<Value> {
 }
 
 /// `pgloader` has its own grammar for URLs, and this test's server has another URL than the guide's.
-/// A dry run begins only if the URL was understood, and copies nothing.
+/// A dry run begins only if the URL was understood. It then looks for a socket where there is none,
+/// so that it never reaches a server of the developer's.
 fn assert_pgloader_reads_the_url_for_debian(shell: &Shell) {
     let export = GUIDE
         .lines()
         .find(|line| line.contains("export POSTGRES_URL="))
         .expect("the guide names the database");
-    let dry_run = r#"pgloader --root-dir "$PWD/move/" --dry-run move/rows.load"#;
+    let dry_run = r#"PGHOST=$PWD pgloader --root-dir "$PWD/move/" --dry-run move/rows.load"#;
 
     let output = shell.run(&format!("{export}\n{dry_run}"));
     let printed = String::from_utf8_lossy(&output.stdout);
