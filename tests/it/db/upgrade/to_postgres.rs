@@ -140,7 +140,11 @@ fn assert_pgloader_reads_the_url_for_debian(shell: &Shell) {
 
     let output = shell.run(&format!("{export}\n{dry_run}"));
     let printed = String::from_utf8_lossy(&output.stdout);
-    assert!(printed.contains("DRY RUN"), "{output:?}");
+
+    // On a busy machine, `pgloader` can omit every line before its error.
+    let attempt = Regex::new(r"Failed to connect to \S+ pgsql://order-service@/\S+:5432/orders ")
+        .expect("the pattern is valid");
+    assert!(attempt.is_match(&printed), "{output:?}");
 }
 
 #[tokio::test]
