@@ -35,7 +35,7 @@ async fn play(world: &World, steps: &[Step]) -> (Woo, Scripted<Api>) {
     for step in steps {
         match step {
             Refund(amount) => {
-                save(world, &shop, &with_refund(mugs(9, "processing", 2), amount)).await
+                save(world, &shop, &with_refund(mugs(9, "processing", 2), amount)).await;
             }
             BookByHand => done(world, "refund_awaiting_details").await,
             ChargeBack(amount) => charge_back(world, "dp_1", amount).await,
