@@ -279,10 +279,8 @@ impl List for Search<'_> {
             }
             after_cursor!(list, after, (orders::created_at, orders::order_id));
             let newest_first = (orders::created_at.desc(), orders::order_id.desc());
-            list.order(newest_first)
-                .offset(rows - 1)
-                .first(conn)
-                .optional()
+            let end = list.order(newest_first).offset(rows - 1).limit(1);
+            Unprepared(end).get_result(conn).optional()
         })?;
         Ok(found.map(Cursor::from).max(self.oldest_new.clone()))
     }
@@ -459,9 +457,8 @@ fn oldest_created_since(
             rows = rows.filter(orders::created_at.lt(to));
         }
         after_cursor!(rows, &filter.after, (orders::created_at, orders::order_id));
-        rows.order((orders::created_at, orders::order_id))
-            .first(conn)
-            .optional()
+        let oldest = rows.order((orders::created_at, orders::order_id)).limit(1);
+        Unprepared(oldest).get_result(conn).optional()
     })?;
     Ok(found.map(Cursor::from))
 }

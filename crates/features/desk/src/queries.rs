@@ -375,9 +375,8 @@ pub fn decisions(
             after,
             (audit_log::created_at, audit_log::operation_id)
         );
-        rows.order((audit_log::created_at.desc(), audit_log::operation_id.desc()))
-            .limit(limit)
-            .load(conn)
+        let newest_first = (audit_log::created_at.desc(), audit_log::operation_id.desc());
+        Unprepared(rows.order(newest_first).limit(limit)).load(conn)
     })?;
     Ok(found
         .into_iter()

@@ -9,7 +9,7 @@ use model::order::Order;
 
 use super::OrderRow;
 use crate::db::schema::order_dates;
-use crate::db::{Cursor, Db, DbError, Timestamp};
+use crate::db::{Cursor, Db, DbError, Timestamp, Unprepared};
 use crate::id::TenantId;
 use crate::on_db;
 use crate::orders::rows::payment::{Payment, standing_payments};
@@ -75,7 +75,7 @@ pub fn created_within(db: &mut Db, tenant_id: &TenantId, days: Period) -> Result
         if let Some(to) = days.to {
             backdated = backdated.filter(order_dates::placed_at.lt(to));
         }
-        backdated.get_result(conn)
+        Unprepared(backdated).get_result(conn)
     })?;
 
     let after_last = last.map(|last| last + TimeDelta::seconds(1));
