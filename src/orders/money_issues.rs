@@ -212,9 +212,14 @@ fn payment_reversed(ledger: &Ledger, about_goods: &str) -> Option<Issue> {
 ///
 /// A customer pays 100 and charges it back. Staff note that in the shop as a manual refund of 100.
 /// If the ledger counted both, the customer would seem to have got 200.
+///
+/// An order that counts as paid again has had its reversal made good, so nothing is asked. That
+/// doesn't follow after a reduction or a repayment: 100 are paid for 40, and 30 go back twice.
 fn may_be_reversals(ledger: &Ledger) -> Vec<Issue> {
     let balance = ledger.balance();
-    let has_unexplained_reversal = balance.reversed > balance.unreturned && !balance.is_paid();
+    let had_surplus = !ledger.reduced_lines().is_empty() || !balance.repaid.is_zero();
+    let is_made_good = balance.is_paid() && !had_surplus;
+    let has_unexplained_reversal = balance.reversed > balance.unreturned && !is_made_good;
     if !has_unexplained_reversal {
         return Vec::new();
     }

@@ -59,6 +59,15 @@ async fn charge_back(world: &World, reference: &str, amount: &str) {
     post_money(world, &path, reference, &reversal).await;
 }
 
+/// The 5 EUR of a chargeback come back as a further payment.
+async fn win_dispute(world: &World) {
+    let (_, order_id) = operator(world);
+    let payment = json!({
+        "orderId": order_id, "amount": "5", "currency": "EUR", "method": "card", "reference": "won",
+    });
+    post_money(world, "/v1/payments", "won", &payment).await;
+}
+
 async fn resolve(world: &World, code: &str, decision: &Value) {
     let open = format!("issues WHERE state = 'open' AND code = '{code}'");
     let issue_ids = column(world, "issue_id", &open);
@@ -161,6 +170,70 @@ async fn a_refund_beyond_the_chargeback_is_not_returned_again(world: World) {
     assert_eq!(codes(&world), NO_ISSUES);
 }
 
+/// The order is reduced to 10 EUR, and 5 of the 10 that are overpaid are charged back. The shop then
+/// lists a refund of 5, which leaves the order paid.
+async fn reduce_charge_back_and_refund(world: &World, is_booked_by_hand: bool) -> Woo {
+    let (shop, api) = play(world, &[]).await;
+    save(world, &shop, &mugs(9, "processing", 1)).await;
+    charge_back(world, "dp_1", "5").await;
+
+    if !is_booked_by_hand {
+        api.with(|api| {
+            api.refunds = vec![json!({"id": 90, "amount": "5.00", "refunded_payment": false})];
+        });
+    }
+    let refunded = with_refund(mugs(10, "processing", 1), "5.00");
+    save(world, &shop, &refunded).await;
+    if is_booked_by_hand {
+        done(world, "refund_awaiting_details").await;
+    }
+
+    assert_eq!(codes(world), [QUESTION]);
+    shop
+}
+
+async fn still_owes_the_rest_of_the_reduction(world: &World, issues: &[&str]) {
+    answer(world, QUESTION, "same_money").await;
+    assert_eq!(balance(world).await, ["15", "5"]);
+    assert_eq!(codes(world), issues);
+    assert!(text(world).contains("(5.00 EUR) hasn't been paid"));
+}
+
+#[db_test(either)]
+async fn a_chargeback_on_a_reduced_order_counts_once_beside_a_booking(world: World) {
+    let _shop = reduce_charge_back_and_refund(&world, true).await;
+    still_owes_the_rest_of_the_reduction(&world, &["refund_not_returned"]).await;
+}
+
+#[db_test(either)]
+async fn a_chargeback_on_a_reduced_order_counts_once_beside_a_manual_refund(world: World) {
+    let _shop = reduce_charge_back_and_refund(&world, false).await;
+
+    // This ERP has booked the payout by itself, so staff have to take that back.
+    still_owes_the_rest_of_the_reduction(&world, &["change_rejected", "refund_not_returned"]).await;
+}
+
+#[db_test(either)]
+async fn a_chargeback_and_a_returned_refund_settle_a_reduced_order(world: World) {
+    let _shop = reduce_charge_back_and_refund(&world, true).await;
+    answer(&world, QUESTION, "separate_money").await;
+
+    assert_eq!(balance(&world).await, ["10", "0"]);
+    assert_eq!(codes(&world), NO_ISSUES);
+}
+
+#[db_test(either)]
+async fn a_chargeback_that_a_payment_has_made_good_raises_no_question(world: World) {
+    let (shop, _api) = play(&world, &[ChargeBack("5")]).await;
+    win_dispute(&world).await;
+    let refunded = with_refund(mugs(9, "processing", 2), "5.00");
+    save(&world, &shop, &refunded).await;
+    done(&world, "refund_awaiting_details").await;
+
+    assert_eq!(balance(&world).await, ["15", "0"]);
+    assert_eq!(codes(&world), NO_ISSUES);
+}
+
 #[db_test(either)]
 async fn a_returned_refund_and_an_unrelated_chargeback_both_count(world: World) {
     let (shop, _api) = play(&world, &[Refund("5.00"), BookByHand, ChargeBack("5")]).await;
@@ -204,11 +277,7 @@ async fn after_a_won_dispute_the_refund_that_recorded_it_is_owed(world: World) {
     let _shop = play(&world, &[Refund("5.00"), BookByHand, ChargeBack("5")]).await;
     answer(&world, QUESTION, "same_money").await;
 
-    let (_, order_id) = operator(&world);
-    let payment = json!({
-        "orderId": order_id, "amount": "5", "currency": "EUR", "method": "card", "reference": "won",
-    });
-    post_money(&world, "/v1/payments", "won", &payment).await;
+    win_dispute(&world).await;
     assert_eq!(balance(&world).await, ["20", "5"]);
     assert!(has_only(&world, "refund_not_returned") && text(&world).contains("since recovered"));
 
