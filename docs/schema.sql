@@ -555,6 +555,15 @@ CREATE TABLE stock (
     CHECK (on_hand >= 0)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
 
+CREATE TABLE stock_products (
+    tenant_id TEXT COLLATE "C" NOT NULL,
+    sku       TEXT COLLATE "C" NOT NULL,
+    code      TEXT NOT NULL,
+    products  TEXT NOT NULL,
+    is_shared BOOLEAN NOT NULL,
+    PRIMARY KEY (tenant_id, sku)
+) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
+
 CREATE TABLE stock_syncs (
     tenant_id      TEXT COLLATE "C" NOT NULL,
     channel        TEXT COLLATE "C" NOT NULL,

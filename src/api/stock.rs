@@ -176,8 +176,9 @@ query_parameters! {
         Parameter {
             name: "changedSince",
             doc: "Only SKUs whose stock level, orders or reservations changed at or after this \
-                  time. When polling, set this to one minute before your previous poll started, \
-                  because a change becomes visible only once it commits.",
+                  time, and those that may share goods with them. When polling, set this to one \
+                  minute before your previous poll started, because a change becomes visible only \
+                  once it commits.",
             values: Values::Timestamp,
         },
     ]

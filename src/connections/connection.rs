@@ -283,6 +283,12 @@ impl Connection {
     }
 }
 
+/// The mappings of the tenant's ERP. Without an ERP there are none.
+pub fn erp_mappings(db: &mut Db, tenant_id: &TenantId) -> Result<Mappings, DbError> {
+    find(db, tenant_id, Destination::Erp)?
+        .map_or(Ok(Mappings::default()), |erp| erp.read_mappings())
+}
+
 /// Replaces the connection in the caller's transaction, and closes its circuit breaker. Its mappings
 /// and its pause stay, unless its kind changes; mappings to ids stay only at the same address.
 /// Returns whether the old connection had a different address.

@@ -323,6 +323,16 @@ diesel::table! {
 }
 
 diesel::table! {
+    stock_products (tenant_id, sku) {
+        tenant_id -> Text,
+        sku -> Text,
+        code -> Text,
+        products -> Text,
+        is_shared -> Bool,
+    }
+}
+
+diesel::table! {
     stock_syncs (tenant_id, channel) {
         tenant_id -> Text,
         channel -> Text,

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use connector::erp::mapping::Mappings;
-use connector::stock::{Claim, Figure, Figures, Stock, claims_of};
+use connector::stock::{Claim, Figure, Stock, claims_of};
 use diesel::prelude::*;
 use rust_decimal::Decimal;
 
-use super::{MAX_SKU, NewStock, Quantity, Row, levels, lock, pending, reserved};
+use super::demand::{Products, reservation_claims};
+use super::products::Skus;
+use super::{NewStock, Quantity, Row, levels, lock, pending, reserved};
 use crate::db::schema::stock;
 use crate::db::{self, Db, DbError};
 use crate::id::TenantId;
@@ -21,16 +23,12 @@ pub fn claims(
     mappings: &Mappings,
     now: db::Timestamp,
 ) -> Result<Vec<Claim>, DbError> {
-    let mut claims = claims_of(&pending::orders(db, tenant_id, now)?, mappings);
-    for (sku, qty) in reserved(db, tenant_id, None, now)? {
-        let code = mappings.code_of(Some(&sku), None).unwrap_or(&sku);
-        claims.push(Claim {
-            code: code.to_owned(),
-            qty: qty.into(),
-            unit: None,
-            part_of: Vec::new(),
-        });
-    }
+    let mut claims = claims_of(
+        &pending::orders(db, tenant_id, now, None, |_| true)?,
+        mappings,
+    );
+    let held = reserved(db, tenant_id, None, now)?;
+    claims.extend(reservation_claims(&held, mappings));
     Ok(claims)
 }
 
@@ -44,22 +42,26 @@ pub fn reported(db: &mut Db, tenant_id: &TenantId) -> Result<Stock, DbError> {
             .select(Row::as_select())
             .load(conn))?;
         let now = db.now()?;
-        let levels = levels(db, tenant_id, rows, now, None)?;
+        let levels = levels(db, tenant_id, &rows, now)?;
         let quantities = levels.iter().map(|one| (one.sku.clone(), one.balance()));
         Ok(Stock::of_quantities(quantities))
     })
 }
 
-/// The figures as the table holds them, ordered by SKU. A negative one becomes zero.
+/// The figures as the table holds them: in pieces, and ordered by SKU. A negative one becomes zero.
 #[must_use]
-pub fn storable(figures: &Figures) -> Vec<(String, Quantity)> {
-    let storable = |(sku, figure): (&String, &Figure)| match figure {
-        Figure::Quantity(quantity) if sku.chars().count() <= MAX_SKU => {
-            Some((sku.clone(), Quantity::from((*quantity).max(Decimal::ZERO))))
+pub fn storable(stock: &Stock, mappings: &Mappings) -> Vec<(String, Quantity)> {
+    let skus = Skus::new(mappings);
+
+    let mut figures = Vec::new();
+    for (code, figure) in stock.figures_in_pieces() {
+        if let Figure::Quantity(quantity) = figure {
+            let quantity = Quantity::from(quantity.max(Decimal::ZERO));
+            figures.extend(skus.of(&code).into_iter().map(|sku| (sku, quantity)));
         }
-        _ => None,
-    };
-    figures.iter().filter_map(storable).collect()
+    }
+    figures.sort();
+    figures
 }
 
 /// Stores figures that were read at `read_at`, in one transaction. A newer one is not replaced.
@@ -73,6 +75,7 @@ pub fn record(
         let skus: Vec<&str> = figures.iter().map(|(sku, _)| sku.as_str()).collect();
         let known = lock(db, tenant_id, &skus)?;
         let now = db.now()?;
+        let products = Products::of(db, tenant_id, &known)?;
         let known: BTreeMap<&str, &Row> = known.iter().map(|row| (row.sku.as_str(), row)).collect();
         // What was pending may be in the new figure, so the available quantity can change even if
         // the figure does not.
@@ -82,6 +85,7 @@ pub fn record(
             .min()
             .unwrap_or(read_at);
         let was_pending = pending::sums(db, tenant_id, oldest, None)?;
+        let was_any_pending = products.are_shared() && pending::exists(db, tenant_id, oldest)?;
         let mut confirmed = Vec::new();
         for (sku, on_hand) in figures {
             let row = NewStock::new(tenant_id, sku, *on_hand, Some(read_at), now);
@@ -91,7 +95,8 @@ pub fn record(
                 Some(old)
                     if old.on_hand != on_hand.0
                         || old.read_at.is_none()
-                        || was_pending.contains_key(sku) =>
+                        || was_pending.contains_key(sku)
+                        || (was_any_pending && products.is_shared(sku)) =>
                 {
                     row.update(db)?;
                 }

@@ -5,7 +5,8 @@
 //! locks the SKUs' rows in byte order, then reads that sum. This serialises concurrent requests for
 //! the last item.
 //!
-//! A row with `read_at` holds an ERP's figure. Only such a row has a pending quantity.
+//! A row with `read_at` holds an ERP's figure. Only such a row has a pending quantity, and can share
+//! its goods with other SKUs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,21 +19,24 @@ use rust_decimal::Decimal;
 
 use crate::db::schema::{reservation_lines, stock};
 use crate::db::{self, Db, DbError};
-use crate::id::{OrderId, TenantId};
+use crate::id::TenantId;
 use crate::{locked_on_db, on_db};
 
 pub mod bulk;
+mod demand;
 pub mod figures;
 mod pending;
+pub mod products;
 mod quantity;
 pub(crate) mod reservation;
 
+use demand::{Demand, Products};
 pub use quantity::Quantity;
 
 /// The maximum length of a SKU, in characters.
 pub(crate) const MAX_SKU: usize = 255;
 
-/// The most SKUs that a query names. For more, it reads those of the whole tenant.
+/// The most SKUs that one query names.
 const MAX_NAMED: usize = 1_000;
 
 /// The stock level of one SKU.
@@ -81,12 +85,13 @@ pub(crate) fn read(db: &mut Db, tenant_id: &TenantId, sku: &str) -> Result<Optio
             .select(Row::as_select())
             .load(conn))?;
         let now = db.now()?;
-        Ok(levels(db, tenant_id, rows, now, None)?.pop())
+        Ok(levels(db, tenant_id, &rows, now)?.pop())
     })
 }
 
 /// The first `$5` rows of the tenant `$1` after the SKU `$2` whose figure, orders or reservations
-/// have changed between `$3` and `$4`.
+/// have changed between `$3` and `$4`. A SKU with shared goods can change with any order or
+/// reservation.
 const CHANGED: &str = "\
     SELECT sku, on_hand, read_at FROM stock WHERE tenant_id = $1 AND sku > $2 AND (updated_at >= $3 \
     OR (read_at IS NOT NULL AND sku IN (SELECT sku FROM order_lines WHERE tenant_id = $1 AND order_id IN ( \
@@ -96,6 +101,12 @@ const CHANGED: &str = "\
         SELECT reservation_id FROM reservations WHERE tenant_id = $1 AND created_at >= $3 \
         UNION ALL SELECT reservation_id FROM reservations WHERE tenant_id = $1 AND released_at >= $3 \
         UNION ALL SELECT reservation_id FROM reservations WHERE tenant_id = $1 AND expires_at BETWEEN $3 AND $4)) \
+    OR (EXISTS (SELECT 1 FROM orders WHERE tenant_id = $1 AND created_at >= $3 \
+        UNION ALL SELECT 1 FROM orders WHERE tenant_id = $1 AND version > 1 AND updated_at >= $3 \
+        UNION ALL SELECT 1 FROM reservations WHERE tenant_id = $1 AND created_at >= $3 \
+        UNION ALL SELECT 1 FROM reservations WHERE tenant_id = $1 AND released_at >= $3 \
+        UNION ALL SELECT 1 FROM reservations WHERE tenant_id = $1 AND expires_at BETWEEN $3 AND $4) \
+        AND sku IN (SELECT sku FROM stock_products WHERE tenant_id = $1 AND is_shared)) \
     ) ORDER BY sku LIMIT $5";
 
 /// Up to `limit` levels after the SKU `after`, in byte order. With `changed_since`, only those that
@@ -125,7 +136,7 @@ pub fn list(
                 .select(Row::as_select())
                 .load(conn),
         })?;
-        levels(db, tenant_id, rows, now, None)
+        levels(db, tenant_id, &rows, now)
     })
 }
 
@@ -148,50 +159,36 @@ pub(crate) fn touch_removed(
         return Ok(());
     }
 
-    lock(db, tenant_id, &removed)?;
+    touch(db, tenant_id, &removed, now)
+}
+
+/// Marks those of these SKUs that hold an ERP's figure as changed.
+fn touch(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    skus: &[&str],
+    now: db::Timestamp,
+) -> Result<(), DbError> {
+    lock(db, tenant_id, skus)?;
     let figures = stock::table
         .filter(stock::tenant_id.eq(tenant_id))
-        .filter(stock::sku.eq_any(&removed))
+        .filter(stock::sku.eq_any(skus))
         .filter(stock::read_at.is_not_null());
     let update = diesel::update(figures).set(stock::updated_at.eq(now));
     on_db!(db, |conn| update.execute(conn))?;
     Ok(())
 }
 
-/// Adds the sums at `now` to these rows. The order `except` does not count as pending.
+/// Adds the sums at `now` to these rows.
 fn levels(
     db: &mut Db,
     tenant_id: &TenantId,
-    rows: Vec<Row>,
+    rows: &[Row],
     now: db::Timestamp,
-    except: Option<&OrderId>,
 ) -> Result<Vec<Level>, DbError> {
-    let skus: Vec<&str> = rows.iter().map(|row| row.sku.as_str()).collect();
-    let reserved = reserved(
-        db,
-        tenant_id,
-        (skus.len() <= MAX_NAMED).then_some(&skus[..]),
-        now,
-    )?;
-    let pending = match rows.iter().filter_map(|row| row.read_at).min() {
-        Some(oldest) => pending::sums(db, tenant_id, oldest, except)?,
-        None => BTreeMap::new(),
-    };
-    let level = |Row {
-                     sku,
-                     on_hand,
-                     read_at,
-                 }| Level {
-        on_hand: Quantity(on_hand),
-        reserved: reserved.get(&sku).copied().unwrap_or(Quantity::ZERO),
-        pending: read_at
-            .and(pending.get(&sku).copied())
-            .unwrap_or(Quantity::ZERO),
-        sku,
-        read_at,
-        computed_at: now,
-    };
-    Ok(rows.into_iter().map(level).collect())
+    let products = Products::of(db, tenant_id, rows)?;
+    let demand = Demand::load(db, tenant_id, rows, products, now, None)?;
+    Ok(rows.iter().map(|row| demand.level(row)).collect())
 }
 
 /// The result of [`put`].

@@ -8,7 +8,7 @@ use connector::erp::Content;
 use connector::stock::Ordered;
 use diesel::prelude::*;
 use diesel::sql_query;
-use diesel::sql_types::{Nullable, Text, Timestamp};
+use diesel::sql_types::{Bool, Nullable, Text, Timestamp};
 use model::json;
 use model::money::exact;
 use model::order::{LineKind, OrderLine, diff};
@@ -26,9 +26,12 @@ use crate::orders::rows::order;
 /// The first part has the orders whose goods have yet to reach the ERP: queued, dead letter or
 /// rejected.
 /// The second has those that reached it after a SKU's figure was read: by their export, by a
-/// reopening, or by an operator's hand. Each condition repeats the predicate of a partial index,
-/// and `CROSS JOIN` keeps SQLite from starting with a large table. For a `UNION` without `ALL`, it
-/// would read all orders in the order of their key.
+/// reopening, or by an operator's hand. Unless `$4` is true, a line may take the goods of any SKU,
+/// so it counts from `$3` instead of from its own SKU's figure.
+///
+/// Each condition repeats the predicate of a partial index, and `CROSS JOIN` keeps SQLite from
+/// starting with a large table. For a `UNION` without `ALL`, it would read all orders in the order
+/// of their key.
 const LINES: &str = "\
     SELECT l.order_id, l.line_no, l.sku, l.qty, l.document FROM ( \
         SELECT tenant_id, order_id FROM outbox \
@@ -50,16 +53,17 @@ const LINES: &str = "\
             WHERE tenant_id = $1 AND version > 1 AND updated_at >= $3 \
             UNION ALL SELECT tenant_id, order_id, operation_id, status FROM orders \
             WHERE tenant_id = $1 AND created_at >= $3) AS recent \
-    ) AS o CROSS JOIN operations AS p CROSS JOIN order_lines AS l CROSS JOIN stock AS s \
+    ) AS o CROSS JOIN operations AS p CROSS JOIN order_lines AS l \
+    LEFT JOIN stock AS s ON s.tenant_id = $1 AND s.tenant_id = l.tenant_id AND s.sku = l.sku AND $4 \
     WHERE o.order_id <> $2 AND o.status NOT IN ('cancelled', 'rejected') \
     AND p.tenant_id = $1 AND p.tenant_id = o.tenant_id AND p.operation_id = o.operation_id \
     AND l.tenant_id = o.tenant_id AND l.order_id = o.order_id AND l.kind = 'product' \
-    AND s.tenant_id = l.tenant_id AND s.sku = l.sku AND ( \
-        (p.completed_at >= s.read_at AND p.completed_at >= $3) \
+    AND ( \
+        (p.completed_at >= COALESCE(s.read_at, $3) AND p.completed_at >= $3) \
         OR EXISTS (SELECT 1 FROM operations AS r WHERE r.tenant_id = $1 AND r.order_id = o.order_id \
-            AND r.command = 'orders.reopen' AND r.completed_at >= s.read_at AND r.completed_at >= $3) \
+            AND r.command = 'orders.reopen' AND r.completed_at >= COALESCE(s.read_at, $3) AND r.completed_at >= $3) \
         OR EXISTS (SELECT 1 FROM audit_log AS i WHERE i.tenant_id = $1 \
-            AND i.target_operation_id = o.operation_id AND i.created_at >= s.read_at AND i.created_at >= $3))";
+            AND i.target_operation_id = o.operation_id AND i.created_at >= COALESCE(s.read_at, $3) AND i.created_at >= $3))";
 
 /// The amendments that need an operator. The ERP has their orders, so only what they add is pending.
 const DEAD_LETTER_AMENDMENTS: &str = "\
@@ -98,11 +102,13 @@ fn load(
     tenant_id: &TenantId,
     since: db::Timestamp,
     except: Option<&OrderId>,
+    takes_own_sku: bool,
 ) -> Result<Vec<Line>, DbError> {
     Ok(on_db!(db, |conn| sql_query(LINES)
         .bind::<Text, _>(tenant_id)
         .bind::<Text, _>(except.map_or("", OrderId::as_str))
         .bind::<Timestamp, _>(since)
+        .bind::<Bool, _>(takes_own_sku)
         .load(conn))?)
 }
 
@@ -143,16 +149,20 @@ fn added_by_dead_letter_amendments(
     Ok(added)
 }
 
-/// The lines of each order that are pending for figures that were read at `since` or later.
+/// The lines of each order but `except` that are pending for figures that were read at `since` or
+/// later. A line whose SKU doesn't matter may be left out.
 pub(super) fn orders(
     db: &mut Db,
     tenant_id: &TenantId,
     since: db::Timestamp,
+    except: Option<&OrderId>,
+    matters: impl Fn(Option<&str>) -> bool,
 ) -> Result<Vec<Vec<Ordered>>, DbError> {
-    let mut orders = added_by_dead_letter_amendments(db, tenant_id, None)?;
+    let mut orders = added_by_dead_letter_amendments(db, tenant_id, except)?;
 
     let mut by_order = BTreeMap::<String, Vec<Ordered>>::new();
-    for line in load(db, tenant_id, since, None)? {
+    let lines = load(db, tenant_id, since, except, false)?.into_iter();
+    for line in lines.filter(|line| matters(line.sku.as_deref())) {
         let stored: OrderLine = order::read(&line.document)?;
         let ordered = Ordered {
             qty: line.quantity()?,
@@ -162,6 +172,15 @@ pub(super) fn orders(
     }
     orders.extend(by_order.into_values());
     Ok(orders)
+}
+
+/// Whether any line is pending for a figure that was read at `since`.
+pub(super) fn exists(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    since: db::Timestamp,
+) -> Result<bool, DbError> {
+    Ok(!load(db, tenant_id, since, None, false)?.is_empty())
 }
 
 /// The pending quantities by SKU, without those of the order `except`. They are complete for the
@@ -179,7 +198,7 @@ pub(super) fn sums(
             *sum = sum.plus(qty);
         }
     };
-    for line in load(db, tenant_id, since, except)? {
+    for line in load(db, tenant_id, since, except, true)? {
         let qty = line.quantity()?;
         add(line.sku, qty.into());
     }

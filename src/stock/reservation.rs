@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use chrono::{NaiveDate, NaiveDateTime, NaiveTime};
 use diesel::prelude::*;
 
-use super::{Level, Quantity, levels, lock};
+use super::demand::{Demand, Products};
+use super::products::lock_shared;
+use super::{Quantity, Row as StockRow, lock};
 use crate::db::schema::{reservation_lines, reservations};
 use crate::db::{self, Db, DbError, Unprepared};
 use crate::id::{ClientId, OperationId, OrderId, TenantId};
@@ -69,19 +71,25 @@ fn shortage(db: &mut Db, wanted: &Wanted<'_>, now: db::Timestamp) -> Result<Shor
     let requested = sums(wanted.lines);
     let skus: Vec<&str> = requested.keys().copied().collect();
     let rows = lock(db, wanted.tenant_id, &skus)?;
+    let products = Products::of(db, wanted.tenant_id, &rows)?;
+    if products.are_shared() {
+        lock_shared(db, wanted.tenant_id)?;
+    }
+
     // An order must not compete with itself for the last piece.
-    let levels = levels(db, wanted.tenant_id, rows, now, wanted.order_id)?;
-    let levels: BTreeMap<&str, &Level> = levels
-        .iter()
-        .map(|level| (level.sku.as_str(), level))
-        .collect();
-    let available = |sku: &str| levels.get(sku).map(|level| level.available());
-    Ok(requested
-        .into_iter()
-        .map(|(sku, qty)| (sku, qty, available(sku)))
-        .filter(|(_, qty, available)| available.is_none_or(|available| available < *qty))
-        .map(|(sku, _, available)| (sku.to_owned(), available))
-        .collect())
+    let mut demand = Demand::load(db, wanted.tenant_id, &rows, products, now, wanted.order_id)?;
+    let rows: BTreeMap<&str, &StockRow> = rows.iter().map(|row| (row.sku.as_str(), row)).collect();
+
+    let mut shortage = Shortage::new();
+    for (sku, qty) in requested {
+        let available = rows.get(sku).map(|row| demand.level(row).available());
+        if available.is_some_and(|available| available >= qty) {
+            demand.reserve(sku, qty);
+        } else {
+            shortage.insert(sku.to_owned(), available);
+        }
+    }
+    Ok(shortage)
 }
 
 /// The total quantity of each SKU in these lines.

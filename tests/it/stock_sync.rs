@@ -5,6 +5,7 @@ mod levels;
 mod plugins;
 mod prices;
 mod rounds;
+mod shared_goods;
 mod unexported;
 
 use std::process::Output;

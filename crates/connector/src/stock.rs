@@ -11,7 +11,7 @@ use crate::price_sync::ShopPrice;
 
 mod erp_stock;
 
-pub use erp_stock::{Claim, PIECE, Stock, StockedProduct, UnitSizes};
+pub use erp_stock::{Claim, PIECE, Stock, StockedProduct, Taken, UnitSizes};
 
 /// Called after each page of a catalogue, with the number of products read so far.
 pub type Progress<'a> = &'a (dyn Fn(usize) + Sync);
@@ -137,7 +137,7 @@ pub fn claims_of(orders: &[Vec<Ordered>], mappings: &Mappings) -> Vec<Claim> {
             claims.extend(code_of(line).map(|code| Claim {
                 code,
                 qty: line.qty,
-                unit: Some(line.unit.clone()),
+                unit: line.unit.clone(),
                 part_of: bundles.filter_map(code_of).collect(),
             }));
         }

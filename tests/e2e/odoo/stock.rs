@@ -200,7 +200,7 @@ async fn a_kit_has_what_quotations_and_pending_orders_leave_of_its_components(wo
     let pending = Claim {
         code: "TEA".to_owned(),
         qty: 500.into(),
-        unit: Some("GRM".to_owned()),
+        unit: "GRM".to_owned(),
         part_of: Vec::new(),
     };
     let pending = [pending];

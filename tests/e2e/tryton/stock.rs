@@ -122,7 +122,7 @@ async fn grams_are_taken_from_a_stock_in_kilograms(world: World) {
     let pending = |qty: u32, unit: &str| Claim {
         code: "TEE-BLK-M".to_owned(),
         qty: qty.into(),
-        unit: Some(unit.to_owned()),
+        unit: unit.to_owned(),
         part_of: Vec::new(),
     };
     stock.subtract(&[pending(1000, "GRM"), pending(3, "C62")]);

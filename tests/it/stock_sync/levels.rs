@@ -18,11 +18,11 @@ const LONG_AGO: &str = "2020-01-01T00:00:00Z";
 /// A time in the future means now.
 const NOW: &str = "2999-01-01T00:00:00Z";
 
-fn erp_client(world: &World) -> Caller {
+pub(super) fn erp_client(world: &World) -> Caller {
     world.caller(TENANT, "erp", &["stock:read", "stock:write"])
 }
 
-fn open(world: &World) -> Db {
+pub(super) fn open(world: &World) -> Db {
     Db::open(&config(world.database().url(), &[]).database).expect("the database opens")
 }
 
@@ -34,9 +34,14 @@ async fn report(client: &Caller, sku: &str, on_hand: u32, as_of: &str) -> Respon
     send(client.command(Method::PUT, &format!("/v1/stock/{sku}"), &key, &body)).await
 }
 
-/// On hand, pending, reserved and available.
 async fn level(client: &Caller) -> [Value; 4] {
-    let level = client.get("/v1/stock/ABC").await.expect(200).json();
+    level_of(client, "ABC").await
+}
+
+/// On hand, pending, reserved and available.
+pub(super) async fn level_of(client: &Caller, sku: &str) -> [Value; 4] {
+    let response = client.get(&format!("/v1/stock/{sku}")).await;
+    let level = response.expect(200).json();
     assert!(
         level["asOf"].is_string() && level["computedAt"].is_string(),
         "{level}"
@@ -44,7 +49,7 @@ async fn level(client: &Caller) -> [Value; 4] {
     ["onHand", "pending", "reserved", "available"].map(|name| level[name].clone())
 }
 
-async fn listed(client: &Caller, query: &str) -> (Vec<Value>, Value) {
+pub(super) async fn listed(client: &Caller, query: &str) -> (Vec<Value>, Value) {
     let page = client
         .get(&format!("/v1/stock?{query}"))
         .await

@@ -45,11 +45,14 @@ pub struct Claim {
     pub code: String,
     /// The quantity.
     pub qty: Decimal,
-    /// The code of the quantity's unit. `None` for the unit in which the ERP keeps the product.
-    pub unit: Option<String>,
+    /// The code of the quantity's unit.
+    pub unit: String,
     /// The ERP's codes of the bundles that the goods were ordered in. Each has a claim of its own.
     pub part_of: Vec<String>,
 }
+
+/// The quantities that leave the warehouse, by the product's id and in its unit. It has no kits.
+pub type Taken = BTreeMap<i64, Decimal>;
 
 /// The products of an ERP, by their ids there.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -81,9 +84,24 @@ impl Stock {
         }
     }
 
-    /// Takes the goods of these claims. One for an unknown code takes nothing, and neither does the
-    /// part of a bundle whose kit takes it.
+    /// Takes the goods of these claims.
     pub fn subtract(&mut self, claims: &[Claim]) {
+        self.remove(&self.taken_by(claims));
+    }
+
+    /// Lowers the quantities of those of these products that it has.
+    pub fn remove(&mut self, taken: &Taken) {
+        for (id, product) in &mut self.0 {
+            if let Some((quantity, qty)) = product.quantity.as_mut().zip(taken.get(id)) {
+                *quantity = quantity.saturating_sub(*qty);
+            }
+        }
+    }
+
+    /// The goods of these claims. One for an unknown code takes nothing, and neither does the part
+    /// of a bundle whose kit takes it.
+    #[must_use]
+    pub fn taken_by(&self, claims: &[Claim]) -> Taken {
         let mut by_code = HashMap::<&str, Vec<(i64, &StockedProduct)>>::new();
         for (id, product) in &self.0 {
             if let Some(code) = &product.code {
@@ -92,19 +110,39 @@ impl Stock {
         }
         let with_code = |code: &String| by_code.get(code.as_str()).into_iter().flatten();
 
-        let mut taken = Vec::new();
+        let mut taken = Taken::new();
         for claim in claims {
             for (id, product) in with_code(&claim.code) {
                 let mut bundles = claim.part_of.iter().flat_map(with_code);
-                if !bundles.any(|(bundle, _)| self.contains(*bundle, *id)) {
-                    taken.push((*id, product.in_own_unit(claim)));
+                if bundles.any(|(bundle, _)| self.components_of(*bundle).contains(id)) {
+                    continue;
+                }
+
+                let qty = product.in_own_unit(claim);
+                for (part, each) in self.parts(*id) {
+                    let sum = taken.entry(part).or_default();
+                    *sum = sum.saturating_add(qty.saturating_mul(each));
                 }
             }
         }
+        taken
+    }
 
-        for (id, qty) in taken {
-            self.take(id, qty);
+    /// Each code in byte order, with its products and their components.
+    pub fn by_code(&self) -> impl Iterator<Item = (&str, Stock)> {
+        let mut ids = BTreeMap::<&str, Vec<i64>>::new();
+        for (id, product) in &self.0 {
+            if let Some(code) = &product.code {
+                ids.entry(code).or_default().push(*id);
+            }
         }
+
+        ids.into_iter().map(|(code, ids)| {
+            let components = ids.iter().flat_map(|id| self.components_of(*id));
+            let all = components.chain(ids.iter().copied());
+            let products = all.filter_map(|id| Some((id, self.0.get(&id)?.clone())));
+            (code, Stock(products.collect()))
+        })
     }
 
     /// The figure of each code, in the product's unit.
@@ -152,8 +190,8 @@ impl Stock {
         kits.min()
     }
 
-    /// Whether a product is a component of a kit, at any depth. It can be a kit itself.
-    fn contains(&self, kit: i64, product: i64) -> bool {
+    /// The components of a kit at any depth, including those that are kits themselves.
+    fn components_of(&self, kit: i64) -> BTreeSet<i64> {
         let mut found = BTreeSet::new();
         let mut unopened = vec![kit];
 
@@ -161,7 +199,7 @@ impl Stock {
             let components = self.0.get(&id).into_iter().flat_map(|kit| &kit.components);
             unopened.extend(components.map(|(id, _)| *id).filter(|id| found.insert(*id)));
         }
-        found.contains(&product)
+        found
     }
 
     /// What leaves the warehouse for one unit of a product: itself, or its components at any depth.
@@ -201,10 +239,9 @@ impl StockedProduct {
     }
 
     fn in_own_unit(&self, claim: &Claim) -> Decimal {
-        let size = claim.unit.as_deref().and_then(|unit| {
-            let of_piece = self.unit_sizes.get(PIECE).filter(|_| counts_pieces(unit));
-            self.unit_sizes.get(unit).or(of_piece)
-        });
+        let of_piece = self.unit_sizes.get(PIECE);
+        let of_piece = of_piece.filter(|_| counts_pieces(&claim.unit));
+        let size = self.unit_sizes.get(&claim.unit).or(of_piece);
         let converted = size.and_then(|size| claim.qty.checked_div(*size));
         converted.map_or(claim.qty, |qty| qty.round_dp(DIGITS))
     }
@@ -251,19 +288,19 @@ mod tests {
     #[test]
     fn a_claim_takes_its_goods_from_every_product_that_has_them() {
         for (code, qty, unit, tea_tins_boxes_eggs) in [
-            ("OTHER", "1", None, ["3", "12", "3", "24"]),
-            ("LABEL", "99", None, ["3", "12", "3", "24"]),
-            ("TEA", "500", Some("GRM"), ["2.5", "10", "2", "24"]),
-            ("TEA", "2", Some(PIECE), ["1", "4", "1", "24"]),
-            ("TIN", "1", Some(PIECE), ["2.75", "11", "2", "24"]),
-            ("BOX", "4", None, ["-1", "-4", "-1", "24"]),
-            ("EGG", "1", Some("EA"), ["3", "12", "3", "12"]),
-            ("EGG", "1", None, ["3", "12", "3", "23"]),
+            ("OTHER", "1", PIECE, ["3", "12", "3", "24"]),
+            ("LABEL", "99", PIECE, ["3", "12", "3", "24"]),
+            ("TEA", "500", "GRM", ["2.5", "10", "2", "24"]),
+            ("TEA", "2", PIECE, ["1", "4", "1", "24"]),
+            ("TIN", "1", PIECE, ["2.75", "11", "2", "24"]),
+            ("BOX", "4", PIECE, ["-1", "-4", "-1", "24"]),
+            ("EGG", "1", "EA", ["3", "12", "3", "12"]),
+            ("EGG", "1", "MTR", ["3", "12", "3", "23"]),
         ] {
             let claim = Claim {
                 code: code.to_owned(),
                 qty: decimal(qty),
-                unit: unit.map(str::to_owned),
+                unit: unit.to_owned(),
                 part_of: Vec::new(),
             };
             let mut stock = stock();
@@ -353,7 +390,7 @@ mod tests {
             stock.subtract(&[Claim {
                 code: "EGG".to_owned(),
                 qty: decimal(sold),
-                unit: Some(PIECE.to_owned()),
+                unit: PIECE.to_owned(),
                 part_of: Vec::new(),
             }]);
 

@@ -3,11 +3,11 @@
 
 use actix_web::HttpResponse;
 use askama::Template;
-use connector::erp::mapping::{Candidate, MAX_CANDIDATES, Mappings, Source};
+use connector::erp::mapping::{Candidate, MAX_CANDIDATES, Source};
 use connector::erp::text::attributes;
 use order_service::commands::Command;
 use order_service::commands::set_mapping::SetMapping;
-use order_service::connections::connection::{self, Destination};
+use order_service::connections::connection::erp_mappings;
 use order_service::connections::connectors::Gateways;
 use order_service::db::{Db, DbError};
 use order_service::id::TenantId;
@@ -78,7 +78,7 @@ impl Form {
 
 /// `GET /desk/mappings`.
 pub async fn list(context: DeskContext) -> Result<HttpResponse, Problem> {
-    let (layout, stored) = context.read_with_layout(stored).await?;
+    let (layout, stored) = context.read_with_layout(erp_mappings).await?;
     let mappings = stored
         .all()
         .map(|(source, target)| (source, target.to_owned()))
@@ -107,7 +107,7 @@ pub async fn edit(context: DeskContext) -> Result<HttpResponse, Problem> {
         Ok((
             waiting,
             line,
-            stored(db, tenant_id)?.get(&wanted).map(str::to_owned),
+            erp_mappings(db, tenant_id)?.get(&wanted).map(str::to_owned),
         ))
     });
     let (layout, (waiting, line, current)) = read.await?;
@@ -199,11 +199,6 @@ fn source_of(context: &DeskContext) -> Result<Source, Problem> {
         )
     };
     Source::from_text(context.field("source")).ok_or_else(unknown)
-}
-
-fn stored(db: &mut Db, tenant_id: &TenantId) -> Result<Mappings, DbError> {
-    connection::find(db, tenant_id, Destination::Erp)?
-        .map_or(Ok(Mappings::default()), |erp| erp.read_mappings())
 }
 
 /// Every issue whose last attempt lacked this mapping, newest first.

@@ -17,7 +17,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use connector::Failure;
-use connector::erp::mapping::Mappings;
 use connector::shop::{ShopApi, ShopError};
 use connector::stock::{Catalogue, Figure, Figures, Progress, Stock, claims_of};
 use inbox::{Inbox, ShopApis};
@@ -29,10 +28,10 @@ use order_service::connections::connectors::{self, Gateways};
 use order_service::connections::outage;
 use order_service::connections::shop::stock_syncs::StockSync;
 use order_service::connections::shop::{self, Shop};
-use order_service::db::{Db, DbError, Pools};
+use order_service::db::{Db, DbError, Pools, Timestamp};
 use order_service::id::TenantId;
 use order_service::issues::{IssueCode, ListedProduct, of_shop};
-use order_service::stock::figures;
+use order_service::stock::{figures, products};
 use rust_decimal::Decimal;
 
 use crate::syncs::{Ending, Lease};
@@ -390,7 +389,7 @@ impl StockSyncer {
             db.snapshot(|db| {
                 Ok((
                     unexported::read(db, &of, connector, fetched.as_ref())?,
-                    read_mappings(db, &of.tenant_id)?,
+                    connection::erp_mappings(db, &of.tenant_id)?,
                 ))
             })
         };
@@ -421,7 +420,7 @@ impl StockSyncer {
         let before = move |db: &mut Db| {
             db.snapshot(|db| {
                 let now = db.now()?;
-                let mappings = read_mappings(db, &tenant)?;
+                let mappings = connection::erp_mappings(db, &tenant)?;
                 let claims = figures::claims(db, &tenant, &mappings, now)?;
                 Ok((
                     connection::find(db, &tenant, Destination::Erp)?,
@@ -436,26 +435,52 @@ impl StockSyncer {
             Some(erp) => self.gateways.open(&erp)?.stock(progress).await?,
             None => None,
         };
-        let Some(mut available) = read else {
+        let is_read = read.is_some();
+        let stock = Arc::new(read.unwrap_or_default());
+        if store {
+            self.store(tenant_id, &stock, read_at).await?;
+        }
+
+        if !is_read {
             let tenant = tenant_id.clone();
             return Ok(self
                 .pools
                 .reads
                 .run(move |db| figures::reported(db, &tenant))
                 .await?);
-        };
-        if store {
-            for chunk in figures::storable(&available.figures()).chunks(STORED_AT_ONCE) {
-                let tenant = tenant_id.clone();
-                let chunk = chunk.to_vec();
-                self.pools
-                    .writes
-                    .run(move |db| figures::record(db, &tenant, &chunk, read_at))
-                    .await?;
-            }
         }
+        let mut available = Arc::unwrap_or_clone(stock);
         available.subtract(&claims);
         Ok(available)
+    }
+
+    /// Stores what was read from the ERP, for the API.
+    async fn store(
+        &self,
+        tenant_id: &TenantId,
+        stock: &Arc<Stock>,
+        read_at: Timestamp,
+    ) -> Result<(), DbError> {
+        let (tenant, read) = (tenant_id.clone(), Arc::clone(stock));
+        let compare = move |db: &mut Db| {
+            let mappings = connection::erp_mappings(db, &tenant)?;
+            let changes = products::changes(db, &tenant, &read, &mappings)?;
+            Ok((changes, figures::storable(&read, &mappings)))
+        };
+        let (changes, quantities) = self.pools.reads.run(compare).await?;
+
+        for chunk in changes.chunks(STORED_AT_ONCE) {
+            let (tenant, chunk) = (tenant_id.clone(), chunk.to_vec());
+            let record = move |db: &mut Db| products::record(db, &tenant, &chunk, read_at);
+            self.pools.writes.run(record).await?;
+        }
+
+        for chunk in quantities.chunks(STORED_AT_ONCE) {
+            let (tenant, chunk) = (tenant_id.clone(), chunk.to_vec());
+            let record = move |db: &mut Db| figures::record(db, &tenant, &chunk, read_at);
+            self.pools.writes.run(record).await?;
+        }
+        Ok(())
     }
 
     /// Lists these products in an issue with this code, or ends that issue if there are none.
@@ -502,9 +527,4 @@ fn decreases(before: &Figures, after: Figures) -> BTreeMap<String, Decimal> {
         _ => None,
     };
     after.into_iter().filter_map(decrease).collect()
-}
-
-fn read_mappings(db: &mut Db, tenant_id: &TenantId) -> Result<Mappings, DbError> {
-    connection::find(db, tenant_id, Destination::Erp)?
-        .map_or(Ok(Mappings::default()), |erp| erp.read_mappings())
 }

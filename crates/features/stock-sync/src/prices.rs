@@ -21,7 +21,7 @@ use sha2::{Digest, Sha256};
 use super::report::Titles;
 use super::syncs::Lease;
 use super::write::{Batches, Written, may_have_run};
-use super::{StockSyncer, SyncError, codes, read_mappings};
+use super::{StockSyncer, SyncError, codes};
 
 pub mod plan;
 
@@ -108,7 +108,7 @@ impl StockSyncer {
         let tenant_id = shop.tenant_id.clone();
         let read = move |db: &mut Db| {
             let erp = connection::find(db, &tenant_id, Destination::Erp)?;
-            Ok((erp, read_mappings(db, &tenant_id)?))
+            Ok((erp, connection::erp_mappings(db, &tenant_id)?))
         };
         let (erp, mappings) = self.pools.reads.run(read).await?;
 
