@@ -48,7 +48,8 @@ is_quiet() { ! alerts "$1"; }
 is_ready() { curl -s 'http://127.0.0.1:9090/api/v1/query?query=probe_success' | grep -q '"1"\]'; }
 eventually is_ready
 is_quiet OrdersBackupFailed
-is_quiet OrdersNotReady
+# The guides have just stopped the service, which leaves this alert pending until the next evaluation.
+eventually is_quiet OrdersNotReady
 systemctl stop postgresql
 if systemctl start order-service-backup; then exit 1; fi
 eventually alerts OrdersBackupFailed
