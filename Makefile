@@ -44,7 +44,7 @@ build: ## build the service without running it
 	@sh tests/tools/need-openssl.sh
 	$(CARGO) build --locked
 
-demo: ## start a shop, the service and an ERP, to follow an order by hand (needs Node.js 20, Python 3.11)
+demo: ## start a shop, the service and an ERP, to follow an order by hand (needs Node.js 26, Python 3.11)
 	@sh tests/tools/need-tryton.sh
 	@sh tests/tools/need-shop.sh
 	@$(CARGO) test --locked --quiet --test demo
@@ -73,7 +73,7 @@ docs: ## build the documentation site into target/site/book, and check its links
 
 ##@ Tests against real systems
 
-test-desk: ## run the browser tests of the operator UI (installs Chromium, and an OpenID provider in target/; needs Node.js 20)
+test-desk: ## run the browser tests of the operator UI (installs Chromium, and an OpenID provider in target/; needs Node.js 26)
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-chromium.sh
 	@sh tests/tools/need-identity-provider.sh
@@ -84,7 +84,7 @@ test-erp: ## run the end-to-end tests against Tryton (set up in target/; needs P
 	@sh tests/tools/need-tryton.sh
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test e2e -- tryton::
 
-test-shop: ## run the end-to-end tests from Vendure to Tryton and to the sample ERP (needs Node.js 20, Python 3.11)
+test-shop: ## run the end-to-end tests from Vendure to Tryton and to the sample ERP (needs Node.js 26, Python 3.11)
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-tryton.sh
 	@sh tests/tools/need-shop.sh
@@ -101,7 +101,7 @@ test-odoo-short: ## book an invoice, a credit note and a payout in Odoo 19, with
 	@[ -n "$(ODOO_ADDRESS)" ] || sh tests/tools/need-odoo.sh $(PACKAGE)
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test e2e -- odoo::invoicing::lost_responses::
 
-test-clients: ## test the example clients in docs/clients (installs Python 3, Node.js, PHP)
+test-clients: ## test the example clients in docs/clients (installs Python 3, PHP; needs Node.js 26)
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-clients.sh
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test e2e -- clients::
@@ -151,7 +151,7 @@ lint-code: ## run clippy, with warnings as errors
 	$(CARGO) clippy --locked --all-targets -- --deny warnings
 	$(CARGO) clippy --locked --test e2e --test demo --test chaos -- --deny warnings
 
-lint-scripts: ## lint and type-check the scripts (installs ShellCheck; needs Python 3, Node.js 20)
+lint-scripts: ## lint and type-check the scripts (installs ShellCheck; needs Python 3, Node.js 26)
 	@sh tests/tools/check-scripts.sh
 
 lint-alerts: ## check and unit-test the Prometheus alerts (downloads promtool)
@@ -166,7 +166,7 @@ lint-dependencies: ## check for unused and vulnerable dependencies
 check-licences: ## lint-dependencies, plus licences and sources (builds cargo-deny once, in ten minutes)
 	@CARGO="$(CARGO)" sh tests/tools/check-dependencies.sh licences
 
-check-contract: ## lint the OpenAPI spec, and run clients that are generated from it (needs Node.js, npm, Python 3)
+check-contract: ## lint the OpenAPI spec, and run clients that are generated from it (needs Node.js 26, Python 3)
 	@sh tests/tools/check-contract.sh
 
 ##@ Benchmarks

@@ -1,4 +1,4 @@
-// An example client that creates each order exactly once, despite lost responses. Needs Node.js 20 and no package.
+// An example client that creates each order exactly once, despite lost responses. Needs Node.js 26 and no package.
 //
 //     SHOP_KEY=osk_... node order-client.mts http://127.0.0.1:8080 intents < order.json
 //
@@ -6,12 +6,10 @@
 // `channel` (your shop) and an `externalOrderId` (your order id): the pair prevents duplicates even after the key expires.
 // The exit code is 1 if an order was rejected, is a duplicate or is still pending.
 //
-// Node.js 22.18 and later run this file as it is; for earlier ones compile it: `npx tsc --module nodenext order-client.mts`. A shop
-// that keeps its orders in its own database imports `send`.
+// A shop that keeps its orders in its own database imports `send`.
 
 import * as fs from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
 
 const TIMEOUT = 10_000; // milliseconds per attempt: above the service's wait limit (5 s)
 const BUDGET = Number(process.env.SHOP_BUDGET ?? 60) * 1_000; // per order and run; the next run continues
@@ -101,6 +99,6 @@ async function run(url: string, folder: string): Promise<void> {
 }
 
 // Only when run as a script, not when imported.
-if (process.argv[1] && fs.realpathSync(process.argv[1]) === fileURLToPath(import.meta.url)) {
+if (import.meta.main) {
   await run(process.argv[2], process.argv[3]);
 }

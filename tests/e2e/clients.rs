@@ -19,7 +19,7 @@ use support::wait::until;
 use tempfile::TempDir;
 
 const PYTHON: &[&str] = &["python3", "docs/clients/order_client.py"];
-const TYPESCRIPT: &[&str] = &["node", "target/clients/order-client.mjs"];
+const TYPESCRIPT: &[&str] = &["node", "docs/clients/order-client.mts"];
 
 /// Seconds that are enough for every pause between the tries of a test.
 const PATIENT: &str = "60";

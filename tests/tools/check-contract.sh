@@ -16,10 +16,7 @@ clients=$root/tests/tools/generated-clients
 document=$root/openapi/openapi.json
 program=${PROGRAM:-$root/target/debug/order-service}
 
-if ! command -v npm >/dev/null 2>&1; then
-    echo "make check-contract needs Node.js 20 or newer with npm. Debian, Ubuntu: sudo apt-get install npm" >&2
-    exit 1
-fi
+sh "$(dirname "$0")/need-node.sh"
 
 place=$(mktemp -d)
 service=
@@ -35,11 +32,12 @@ trap 'exit 130' INT TERM
 
 install_tools() {
     mkdir -p "$tools"
+    # openapi-typescript supports no TypeScript after version 5.
     cat >"$tools/package.json" <<'PACKAGE'
 {
   "private": true,
   "dependencies": {
-    "@redocly/cli": "2.77.0",
+    "@redocly/cli": "2.98.0",
     "openapi-fetch": "0.17.0",
     "openapi-typescript": "7.13.0",
     "typescript": "5.9.3"

@@ -30,17 +30,17 @@ limited() {
 
 failed=0
 
-need cargo-machete 0.9.2
+need cargo-machete 0.10.1
 "$cargo" machete || failed=1
 
 if [ "${1:-}" = licences ]; then
-    need cargo-deny 0.22.2
+    need cargo-deny 0.22.3
     "$cargo" deny --locked --log-level error check bans licenses sources || failed=1
 fi
 
 # Check first that the advisory database is reachable, to avoid a useless build.
 if GIT_TERMINAL_PROMPT=0 limited 20 git ls-remote --exit-code "$advisories" HEAD >/dev/null 2>&1; then
-    need cargo-audit 0.22.2
+    need cargo-audit 0.23.0
     "$cargo" audit || failed=1
 else
     echo "vulnerable dependencies: NOT checked, $advisories cannot be reached from here"

@@ -12,9 +12,9 @@ mkdir -p "${CARGO_TARGET_DIR:-target}"
 tools=$(cd "${CARGO_TARGET_DIR:-target}" && pwd)/tools/script-linters
 
 install_tools() {
+    sh "$(dirname "$0")/need-node.sh"
     command -v shellcheck >/dev/null 2>&1 || try_to_install "the shell scripts" shellcheck
-    command -v npm >/dev/null 2>&1 || try_to_install "ESLint" nodejs npm
-    for program in python3 shellcheck npm; do
+    for program in python3 shellcheck; do
         if ! command -v "$program" >/dev/null 2>&1; then
             echo "Linting the scripts needs $program. Debian, Ubuntu: sudo apt-get install $program" >&2
             exit 1
@@ -23,11 +23,12 @@ install_tools() {
 
     if [ "$(cat "$tools/stamp" 2>/dev/null)" != "$(cksum <"$0")" ]; then
         python3 -m venv "$tools"
-        "$tools/bin/pip" install --quiet --disable-pip-version-check ruff==0.16.9 mypy==2.5.0
+        "$tools/bin/pip" install --quiet --disable-pip-version-check ruff==0.17.8 mypy==2.5.0
         echo '{ "private": true }' >"$tools/package.json"
+        # typescript-eslint supports no TypeScript after version 6.0.
         npm install --prefix "$tools" --no-audit --no-fund --loglevel error \
-            eslint@9.39.5 @eslint/js@9.39.5 globals@17.16.0 typescript-eslint@8.79.0 \
-            typescript@5.9.3 @types/node@20.19.0
+            eslint@10.17.0 @eslint/js@10.0.1 globals@17.16.0 typescript-eslint@8.80.0 \
+            typescript@6.0.3 @types/node@26.6.13
         cksum <"$0" >"$tools/stamp"
     fi
 }
@@ -69,7 +70,7 @@ echo "$checked" | on_each awk 'FILENAME ~ /\.sh$/ || /^#!.*[\/ ](ba|da)?sh( |$)/
 echo "$checked" | grep -E '\.[cm]?[jt]s$' |
     on_each env NODE_PATH="$tools/node_modules" eslint --config tests/eslint.config.cjs --max-warnings 0 || failed=1
 echo "$checked" | grep -E '\.[cm]?ts$' |
-    on_each tsc --noEmit --strict --module nodenext --target es2022 --types node \
+    on_each tsc --noEmit --strict --module nodenext --target esnext --types node \
         --typeRoots "$tools/node_modules/@types" || failed=1
 
 exit "$failed"

@@ -30,13 +30,9 @@ need() {
 need mdbook 0.5.2
 need lychee 0.23.0
 
-mermaid=11.12.0
+mermaid=13.0.0
 if ! [ -f "$tools/mermaid/mermaid-$mermaid.tgz" ]; then
-    if ! command -v npm >/dev/null 2>&1; then
-        echo "The site's diagrams need Mermaid, which comes from npm. Install Node.js with npm, and run it again." >&2
-        exit 1
-    fi
-
+    sh "$(dirname "$0")/need-node.sh"
     mkdir -p "$tools/mermaid"
     (cd "$tools/mermaid" && npm pack --silent "mermaid@$mermaid" >/dev/null)
 fi

@@ -1,16 +1,16 @@
 #!/bin/sh
 # Ensures that the benchmarks' peer can run: Node.js, Redis, and its packages in the target directory.
 #
-# On Debian and Ubuntu, this script installs the programs if it may (see apt.sh). Elsewhere it says what to install.
+# On Debian and Ubuntu, this script installs Redis if it may (see apt.sh). Elsewhere it says what to install.
 
 set -eu
 # shellcheck source=tests/tools/apt.sh
 . "$(dirname "$0")/apt.sh"
+sh "$(dirname "$0")/need-node.sh"
 
 command -v redis-server >/dev/null 2>&1 || try_to_install "the benchmarks' peer" redis-server
-command -v npm >/dev/null 2>&1 || try_to_install "the benchmarks' peer" nodejs npm
-if ! command -v redis-server >/dev/null 2>&1 || ! command -v npm >/dev/null 2>&1; then
-    echo "The benchmarks' peer needs Redis and Node.js 20. Debian, Ubuntu: sudo apt-get install redis-server nodejs npm" >&2
+if ! command -v redis-server >/dev/null 2>&1; then
+    echo "The benchmarks' peer needs Redis. Debian, Ubuntu: sudo apt-get install redis-server" >&2
     exit 1
 fi
 

@@ -19,7 +19,6 @@ const { findOrderId, sendCommand } = require('./commands.cjs');
 const { customFields, receive } = require('./receiver.cjs');
 
 const [port, service] = process.argv.slice(2);
-const client = path.resolve(process.env.NODE_PATH, '../order-client.mjs');
 const pages = { '/': 'page.html', '/buy.mjs': 'buy.mjs' };
 const ALREADY_DONE = ['DuplicatePayment', 'DuplicateRefund'];
 let shop;
@@ -146,7 +145,7 @@ function explain({ error, detail, details = [] }) {
 
 /** Sends a purchase until its outcome is known. Returns the service's id of the order, unless it was rejected. */
 async function create(code, { key, content }) {
-  const { send } = await import(client);
+  const { send } = await import('../../../docs/clients/order-client.mts');
   for (;;) {
     const { state, summary, reply } = await send(service, key, JSON.stringify(content));
     if (state === 'created') return summary.split('/').pop();
