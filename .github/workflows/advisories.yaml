@@ -14,7 +14,7 @@ jobs:
   audit:
     runs-on: ubuntu-latest
     timeout-minutes: 30
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
       - run: cargo install --locked cargo-audit --version 0.22.2

@@ -16,7 +16,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     # The make targets install Debian's packages, which they only do as root.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     strategy:
       fail-fast: false
       matrix:
@@ -27,7 +27,7 @@ jobs:
       - uses: actions/setup-node@v5
         if: matrix.target == 'lint-scripts'
         with:
-          node-version: 20
+          node-version: 26
       - uses: Swatinem/rust-cache@v2
         with:
           key: ${{ matrix.target }}
@@ -39,7 +39,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Reaps the servers that the tests kill.
       options: --init --shm-size=1g
     strategy:
@@ -50,7 +50,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       - uses: Swatinem/rust-cache@v2
         with:
           # The jobs build the same dependencies, so one of them saves the cache for all.
@@ -64,7 +64,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init --shm-size=1g
     steps:
       - uses: actions/checkout@v5

@@ -16,7 +16,7 @@ jobs:
   inventory:
     runs-on: ubuntu-latest
     timeout-minutes: 45
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
       - run: make notices sbom
@@ -101,7 +101,7 @@ jobs:
         os: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.os }}
     # The oldest supported Debian, because the package needs at least its glibc.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
       - name: Check that the tag is the version in Cargo.toml
@@ -156,7 +156,7 @@ jobs:
       run:
         shell: bash
     env:
-      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_TOOLCHAIN: "1.100"
       PLATFORM: ${{ matrix.target }}
       BINARY: idempotency-check${{ matrix.suffix }}
       IDEMPOTENCY_GUIDE_URL: ${{ github.server_url }}/${{ github.repository }}/blob/${{ github.ref_name }}/docs/adopting.md#common-mistakes

@@ -2,6 +2,8 @@
 //! line is the subject, and the body follows an empty line. They are plain text, so nothing is
 //! escaped.
 
+use minijinja::syntax::SyntaxConfig;
+use minijinja::value::Serde;
 use minijinja::{AutoEscape, Environment, UndefinedBehavior};
 use model::money::{Currency, exact};
 use model::order::{Order, OrderLine};
@@ -128,9 +130,13 @@ pub(crate) fn fill(
     let mut environment = Environment::empty();
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
     environment.set_auto_escape_callback(|_| AutoEscape::None);
-    environment.set_trim_blocks(true);
-    environment.set_lstrip_blocks(true);
-    let filled = environment.render_named_str(template.as_str(), template.source(locale), context);
+    let syntax = SyntaxConfig::builder()
+        .trim_blocks(true)
+        .lstrip_blocks(true)
+        .build();
+    environment.set_syntax(syntax.expect("the default delimiters are valid"));
+    let filled =
+        environment.render_named_str(template.as_str(), template.source(locale), Serde(context));
     let filled = filled.map_err(|error| bug(&format!("cannot be rendered: {error}")))?;
     let (subject, body) = filled
         .split_once("\n\n")

@@ -510,11 +510,13 @@ impl Drop for Example {
     }
 }
 
-/// The example's own program, which is `target/debug/minimal` for a test in `target/debug/deps`.
+/// The example's own program, which is `target/debug/minimal` for a test below `target/debug`.
 fn binary() -> PathBuf {
     let test = std::env::current_exe().expect("the test has a path");
-    let profile = test.ancestors().nth(2).expect("the test is in `deps`");
-    profile.join("minimal")
+    test.ancestors()
+        .map(|directory| directory.join("minimal"))
+        .find(|program| program.is_file())
+        .expect("`cargo test --test minimal` builds the example")
 }
 
 /// Stops an order for `RARE` at the stock, after it has claimed its key and inserted the order.

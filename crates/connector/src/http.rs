@@ -394,8 +394,7 @@ async fn read_response(
         .count();
     body.drain(..marks * BYTE_ORDER_MARK.len());
 
-    let body = String::from_utf8(body)
-        .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
+    let body = String::from_utf8_lossy_owned(body);
     Ok(Response {
         status,
         headers: head.headers,

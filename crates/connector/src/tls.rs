@@ -45,12 +45,12 @@ pub fn read_certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>
     Ok(certificates)
 }
 
-/// The TLS configuration: rustls on ring, with the system's root certificates.
+/// The TLS configuration: rustls on AWS-LC, with the system's root certificates.
 ///
 /// Reading the certificates is slow, so a process does it once and every copy shares them.
 pub fn client_config() -> Result<rustls::ClientConfig, rustls::Error> {
     static CONFIG: LazyLock<Result<rustls::ClientConfig, rustls::Error>> = LazyLock::new(|| {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let own_roots = OWN_ROOTS.get().cloned().unwrap_or_default();
         let verifier = Verifier::new_with_extra_roots(own_roots, Arc::clone(&provider))?;
 

@@ -24,7 +24,6 @@ pub struct Hooks<'a> {
 }
 
 /// A hook that runs `command` with `sh -c`. It fails unless the command succeeds within `timeout`.
-#[must_use]
 pub fn shell(command: String, timeout: Duration) -> Hook<'static> {
     Box::new(move || {
         // Files, because a server that the command starts would keep a pipe open.
@@ -61,5 +60,5 @@ fn read(mut file: File) -> io::Result<String> {
     let mut bytes = Vec::new();
     file.rewind()?;
     file.read_to_end(&mut bytes)?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(String::from_utf8_lossy_owned(bytes))
 }

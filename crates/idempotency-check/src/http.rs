@@ -134,7 +134,7 @@ fn tls_config(options: &Options) -> Result<Arc<ClientConfig>, Box<dyn std::error
             .and_then(|text| CertificateDer::pem_slice_iter(text.as_bytes()).collect())
             .map_err(|cause| format!("cannot read {}: {cause}", path.display()))?,
     };
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let verifier = Verifier::new_with_extra_roots(extra_roots, Arc::clone(&provider))?;
     let builder =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use actix_web::error::PayloadError;
-use actix_web::http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
+use actix_web::http::header::{CONTENT_ENCODING, CONTENT_LENGTH};
 use actix_web::web::{Bytes, BytesMut};
 use actix_web::{HttpMessage, HttpRequest};
 use futures_util::{Stream, StreamExt};
@@ -81,9 +81,6 @@ fn require_json(request: &HttpRequest) -> Result<(), Problem> {
         .all(|value| value.as_bytes().eq_ignore_ascii_case(b"identity"))
     {
         return unsupported("The body has a Content-Encoding.");
-    }
-    if request.headers().get_all(CONTENT_TYPE).count() > 1 {
-        return unsupported("The Content-Type header is repeated.");
     }
     match request.mime_type() {
         Err(_) => unsupported("The Content-Type header is malformed."),
@@ -250,10 +247,6 @@ mod tests {
             let code = rejection(&[("content-type", media_type), LENGTH], untouched()).await;
             assert_eq!(code, Code::UnsupportedMediaType, "{media_type}");
         }
-        assert_eq!(
-            rejection(&[JSON, JSON, LENGTH], untouched()).await,
-            Code::UnsupportedMediaType
-        );
         for encoding in ["gzip", "br", "gzip, identity", ""] {
             let headers = [JSON, LENGTH, ("content-encoding", encoding)];
             assert_eq!(

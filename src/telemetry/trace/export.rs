@@ -50,7 +50,7 @@ impl Export {
     /// Starts recording spans. Call it once, outside an async runtime.
     pub fn start() -> Result<Export, ExportError> {
         // For the exporter's HTTP client. This fails only if a provider is already installed.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let exporter = opentelemetry_otlp::SpanExporter::builder()
             .with_http()
             .build()?;

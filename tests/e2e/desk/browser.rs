@@ -82,7 +82,7 @@ pub async fn browse_in(locale: &str, address: SocketAddr, body: impl AsyncFnOnce
 fn start_driver(locale: &str) -> Driver {
     // The client of the driver shares the features of this crate's HTTP client, and wants a
     // provider of cryptography.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let port = free_port();
     let child = Command::new("chromedriver")
         .arg(format!("--port={port}"))

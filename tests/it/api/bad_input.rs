@@ -172,11 +172,6 @@ async fn other_media_types_are_rejected_before_the_body_is_read(world: World) {
             &["Content-Type: application/json; charset=utf-16"],
             good.as_bytes(),
         ),
-        (
-            "two-types",
-            &["Content-Type: application/json", "Content-Type: text/plain"],
-            good.as_bytes(),
-        ),
     ];
     for (name, lines, body) in cases {
         let head = Head::new("POST", "/v1/orders").line(format!("Authorization: Bearer {api_key}"));
@@ -192,6 +187,16 @@ async fn other_media_types_are_rejected_before_the_body_is_read(world: World) {
         );
         leaves_the_key_free(&world, &shop, name).await;
     }
+
+    // Two types are malformed HTTP, which Actix rejects before any handler runs.
+    let head = Head::new("POST", "/v1/orders")
+        .line(format!("Authorization: Bearer {api_key}"))
+        .line("Idempotency-Key: two-types")
+        .line("Content-Type: application/json")
+        .line("Content-Type: text/plain");
+    let answer = exchange(&world, &head.with_body(good.as_bytes()));
+    assert_eq!(answer.status, Some(400), "{}", answer.head);
+    leaves_the_key_free(&world, &shop, "two-types").await;
 }
 
 #[db_test(either)]

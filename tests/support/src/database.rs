@@ -15,7 +15,7 @@ use diesel::dsl::sql;
 use diesel::expression::SqlLiteral;
 use diesel::query_dsl::LoadQuery;
 use diesel::row::{Field, NamedRow, Row};
-use diesel::sql_types::{BigInt, Binary, Double, Text};
+use diesel::sql_types::{BigInt, Binary, Double, Nullable, Text};
 use diesel::sqlite::{Sqlite, SqliteType};
 use diesel::{Connection, PgConnection, QueryResult, RunQueryDsl, SqliteConnection, sql_query};
 use serde_json::{Map, Value};
@@ -165,6 +165,24 @@ impl Database {
                 }),
         };
         rows.unwrap_or_else(|error| panic!("{query}: {error}"))
+    }
+
+    /// SQLite's plan for a statement, a line for each step. All its parameters are null.
+    pub fn sqlite_plan(&self, statement: &str) -> Vec<String> {
+        let numbered = (1..u16::MAX)
+            .take_while(|n| statement.contains(&format!("${n}")))
+            .count();
+        let mut query = sql_query(format!("EXPLAIN QUERY PLAN {statement}")).into_boxed();
+        for _ in 0..numbered + statement.matches('?').count() {
+            query = query.bind::<Nullable<Text>, _>(None::<String>);
+        }
+
+        let rows: Vec<SqliteRow> = query
+            .load(&mut open_sqlite(&self.url))
+            .unwrap_or_else(|error| panic!("{statement}: {error}"));
+        rows.iter()
+            .map(|SqliteRow(row)| row["detail"].as_str().expect("a plan is text").to_owned())
+            .collect()
     }
 
     /// Every row of every table, to assert that a request changed nothing. Omits `last_used_at` of

@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_mins(3);
 /// Shared by all tests, because building a client parses the system's root certificates.
 static CLIENT: LazyLock<Client> = LazyLock::new(|| {
     // Fails if a provider is already installed, which is just as good.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     Client::builder()
         .timeout(TIMEOUT)
         // No pooling: a connection belongs to one test's runtime, and the service may close an idle

@@ -47,14 +47,14 @@ impl Identity {
         let mut params = CertificateParams::new([host.to_owned()]).expect("a valid host");
         change(&mut params);
 
-        let key = KeyPair::generate().expect("ring generates keys");
+        let key = KeyPair::generate().expect("a key can be generated");
         let certificate = params.self_signed(&key).expect("the parameters are valid");
         Self::new(&certificate, &key, &certificate)
     }
 
     /// Generates a CA, and a certificate that it has signed.
     pub fn with_private_ca() -> Self {
-        let [ca_key, key] = [(); 2].map(|()| KeyPair::generate().expect("ring generates keys"));
+        let [ca_key, key] = [(); 2].map(|()| KeyPair::generate().expect("a key can be generated"));
         let mut ca = CertificateParams::default();
         ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         ca.distinguished_name.push(
@@ -74,12 +74,14 @@ impl Identity {
     }
 
     fn new(certificate: &Certificate, key: &KeyPair, root: &Certificate) -> Self {
-        // Fails if a provider is already installed, which is just as good.
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let der = PrivateKeyDer::try_from(key.serialize_der()).expect("rcgen writes PKCS #8");
-        let server = ServerConfig::builder()
-            .with_no_client_auth()
-            .with_single_cert(vec![certificate.der().clone()], der);
+        let server = ServerConfig::builder_with_provider(Arc::new(
+            rustls::crypto::aws_lc_rs::default_provider(),
+        ))
+        .with_safe_default_protocol_versions()
+        .expect("the provider has TLS 1.2 and 1.3")
+        .with_no_client_auth()
+        .with_single_cert(vec![certificate.der().clone()], der);
         let home = tempfile::Builder::new()
             .prefix("orders-tls-")
             .tempdir()

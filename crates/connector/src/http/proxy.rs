@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use futures_util::future::{Either, select};
+use hyper::StatusCode;
 use hyper::client::conn::http1;
 use hyper::header::{HOST, HeaderValue, PROXY_AUTHORIZATION, USER_AGENT};
-use hyper::{StatusCode, Uri};
 use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::TokioIo;
 use tokio::time::timeout_at;
@@ -56,8 +56,11 @@ impl Proxy {
         if url.scheme() != "http" || url.path() != "/" || url.query().is_some() {
             return Err(InvalidProxy);
         }
-        // The matcher would silently ignore a URL that it can't parse.
-        url.as_str().parse::<Uri>().map_err(|_| InvalidProxy)?;
+        let matcher = Matcher::builder()
+            .https(url.as_str())
+            .no(no_proxy)
+            .build_strict()
+            .map_err(|_| InvalidProxy)?;
 
         let mut without_login = url.clone();
         without_login.set_username("").map_err(|()| InvalidProxy)?;
@@ -69,7 +72,7 @@ impl Proxy {
         Ok(Some(Proxy {
             host: host.into(),
             port: url.port_or_known_default().ok_or(InvalidProxy)?,
-            matcher: Arc::new(Matcher::builder().https(url.as_str()).no(no_proxy).build()),
+            matcher: Arc::new(matcher),
         }))
     }
 

@@ -230,7 +230,7 @@ fn tokens_in(url: &Url) -> Vec<String> {
 
     // A framework may quote the URL as it has arrived, or decoded.
     let both_spellings = |token: &str| {
-        let decoded = String::from_utf8_lossy(&Unescaped::of(token).bytes).into_owned();
+        let decoded = String::from_utf8_lossy_owned(Unescaped::of(token).bytes);
         [token.to_owned(), decoded]
     };
     tokens.into_iter().flat_map(both_spellings).collect()

@@ -225,9 +225,6 @@ mod tests {
         }
         let longer = format!("a{long}");
         for address in [
-            r#""a\"b"@shop.example"#,
-            r#""><x@y"@shop.example"#,
-            r#""@"@shop.example"#,
             "nobody",
             "@shop.example",
             "a@",
@@ -239,7 +236,6 @@ mod tests {
             "<a@shop.example>",
             "a@b.example, c@d.example",
             "a\r\nb@shop.example",
-            "jana@[192.0.2.1]",
             &longer,
         ] {
             assert_eq!(
@@ -248,12 +244,16 @@ mod tests {
                 "{address}"
             );
         }
-        // lettre strips needless quotes, which would change the address.
-        let quoted = r#""jana"@shop.example"#;
-        assert_eq!(
-            (accepted(quoted), sent_to(quoted)),
-            (None, Some("jana@shop.example".to_owned()))
-        );
+        // These are legal, but mailers disagree about them.
+        for address in [
+            "jana@[192.0.2.1]",
+            r#""jana"@shop.example"#,
+            r#""a\"b"@shop.example"#,
+            r#""><x@y"@shop.example"#,
+            r#""@"@shop.example"#,
+        ] {
+            assert_eq!(accepted(address), None, "{address}");
+        }
     }
 
     #[test]

@@ -349,9 +349,13 @@ fn https_needs_a_trusted_certificate() {
     let identity =
         rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a valid name");
     let key = PrivateKeyDer::try_from(identity.signing_key.serialize_der()).expect("a valid key");
-    let config = ServerConfig::builder()
-        .with_no_client_auth()
-        .with_single_cert(vec![identity.cert.der().clone()], key);
+    let config = ServerConfig::builder_with_provider(Arc::new(
+        rustls::crypto::aws_lc_rs::default_provider(),
+    ))
+    .with_safe_default_protocol_versions()
+    .expect("the provider has TLS 1.2 and 1.3")
+    .with_no_client_auth()
+    .with_single_cert(vec![identity.cert.der().clone()], key);
     let server = Server::start(None, Some(Arc::new(config.expect("the key fits"))));
     let url = format!("https://localhost:{}/orders", server.address.port());
 

@@ -92,22 +92,19 @@ pub fn plan(database: &Database, statement: &str) -> Vec<String> {
     let (sql, values) = statement
         .split_once(" -- binds: ")
         .expect("Diesel shows the values behind a marker");
-    let (query, column) = match database.dialect() {
-        Dialect::Sqlite => (format!("EXPLAIN QUERY PLAN {sql}"), "detail"),
-        Dialect::Postgres => {
-            let mut sql = sql.to_owned();
-            for (index, value) in literals(values).iter().enumerate().rev() {
-                sql = sql.replace(&format!("${}", index + 1), value);
-            }
-            (
-                format!("SELECT plan_of($statement${sql}$statement$) AS line"),
-                "line",
-            )
-        }
-    };
-    let rows = database.rows(&query);
+    if database.dialect() == Dialect::Sqlite {
+        return database.sqlite_plan(sql);
+    }
+
+    let mut sql = sql.to_owned();
+    for (index, value) in literals(values).iter().enumerate().rev() {
+        sql = sql.replace(&format!("${}", index + 1), value);
+    }
+    let rows = database.rows(&format!(
+        "SELECT plan_of($statement${sql}$statement$) AS line"
+    ));
     rows.iter()
-        .map(|row| row[column].as_str().expect("a plan is text").to_owned())
+        .map(|row| row["line"].as_str().expect("a plan is text").to_owned())
         .collect()
 }
 

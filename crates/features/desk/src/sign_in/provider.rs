@@ -276,7 +276,7 @@ impl Transport {
         // The library sends only forms and headers in ASCII.
         let mut request = http::Request::new(head.method.as_str(), url)
             .max_response(MAX_RESPONSE)
-            .body(String::from_utf8_lossy(&body).into_owned());
+            .body(String::from_utf8_lossy_owned(body));
         for (name, value) in &head.headers {
             request = request.header(name.as_str(), String::from_utf8_lossy(value.as_bytes()));
         }
