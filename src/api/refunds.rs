@@ -210,13 +210,8 @@ pub(crate) async fn get_refund(reader: Reader) -> Result<HttpResponse, ApiError>
             Some(_) => "withdrawn",
             None => "refunded",
         },
-        credited_amount: decimal(
-            entry
-                .as_ref()
-                .map(RefundEntry::credited)
-                .unwrap_or_default(),
-        ),
-        repaid_amount: decimal(entry.map(|entry| entry.split.repaid).unwrap_or_default()),
+        credited_amount: decimal(entry.as_ref().map_or_default(RefundEntry::credited)),
+        repaid_amount: decimal(entry.map_or_default(|entry| entry.split.repaid)),
         operation_id: refund.operation_id.into(),
         created_at: db::rfc3339(refund.created_at),
         content,

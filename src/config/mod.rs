@@ -477,7 +477,7 @@ fn name_of(setting: &Arg) -> String {
 
 /// Rewords clap's error, which spans several lines and would show the database password.
 fn invalid_value(error: &clap::Error) -> ConfigError {
-    let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let context = |kind| error.get(kind).map_or_default(ToString::to_string);
     // Formatted as `--NAME <FIELD>`.
     let option = context(ContextKind::InvalidArg);
     let name = option
@@ -485,7 +485,7 @@ fn invalid_value(error: &clap::Error) -> ConfigError {
         .split(' ')
         .next()
         .unwrap_or_default();
-    let expected = error.source().map(ToString::to_string).unwrap_or_default();
+    let expected = error.source().map_or_default(ToString::to_string);
     ConfigError::invalid(name, &context(ContextKind::InvalidValue), &expected)
 }
 

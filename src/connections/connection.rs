@@ -454,7 +454,7 @@ pub(crate) fn log_breaker(before: &Connection, after: &Connection) {
         (since, Some(now)) if since != Some(now) => log::warn!(
             target: CONNECTION_LOG,
             tenant:% = tenant_id, destination:%, state = "circuit_open",
-            until:% = after.paused_until.map(db::rfc3339).unwrap_or_default(),
+            until:% = after.paused_until.map_or_default(db::rfc3339),
             reason = after.pause_reason.as_deref().unwrap_or_default();
             "circuit breaker opened"
         ),

@@ -137,12 +137,12 @@ mod tests {
 
     #[test]
     fn equivalent_notation_is_not_a_difference() {
-        assert!(
+        assert_eq!(
             pointers(
                 r#"{"currency":"eur","items":[{"qty":"2.0"}]}"#,
                 r#"{"items":[{"qty":2}],"currency":"EUR"}"#
-            )
-            .is_empty()
+            ),
+            [] as [String; 0]
         );
     }
 

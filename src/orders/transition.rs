@@ -386,7 +386,7 @@ impl<'a> OrderOfMessage<'a> {
         // The operation of the export has failed for good, so the notification needs its own.
         let operation_id = lifecycle::new_operation_id();
         let cause = self.cause(&operation_id);
-        let reason = failure.map(ToString::to_string).unwrap_or_default();
+        let reason = failure.map_or_default(ToString::to_string);
         lifecycle::announce_rejection(self.db, cause, self.row, reason)
     }
 

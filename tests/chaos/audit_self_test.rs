@@ -214,7 +214,10 @@ pub fn absorbed_commits_are_detected() {
     );
 
     outcome.counts.unavailable = 1;
-    assert!(faults_that_never_happened(scenario, &outcome).is_empty());
+    assert_eq!(
+        faults_that_never_happened(scenario, &outcome),
+        [] as [String; 0]
+    );
 }
 
 fn audit_detects_lost_or_duplicate_shipment(env: &mut Environment, shop: &Shop) {

@@ -458,7 +458,7 @@ impl Service {
 
     /// What it has logged since it was started last.
     pub fn log(&self) -> String {
-        self.process.as_ref().map(Process::log).unwrap_or_default()
+        self.process.as_ref().map_or_default(Process::log)
     }
 }
 

@@ -35,7 +35,6 @@ pub mod shop_removal;
 mod write_probe;
 
 /// Runs the subcommand that the arguments of the process name, such as `serve`.
-#[must_use]
 pub fn main(manual: &[Page]) -> ExitCode {
     connectors::register();
     cli::arguments::main(manual)

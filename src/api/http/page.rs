@@ -288,10 +288,7 @@ mod tests {
     fn violations(query: &str) -> Vec<(String, &'static str)> {
         let request = TestRequest::with_uri(&format!("/v1/orders?{query}")).to_http_request();
         let query = Query::parse(&request, &[LIMIT, CURSOR, SEARCH]).validate();
-        let details = query
-            .err()
-            .map(|problem| problem.details)
-            .unwrap_or_default();
+        let details = query.err().map_or_default(|problem| problem.details);
         details
             .into_iter()
             .map(|violation| (violation.pointer, violation.code))

@@ -290,7 +290,7 @@ fn a_wrong_url_or_api_key_costs_no_command() {
     shop.url = format!("{url}v1");
     shop.send();
     assert_eq!(shop.commands(), ["create pending RouteNotFound"]);
-    assert!(shop.problems().is_empty());
+    assert_eq!(shop.problems(), [] as [String; 0]);
 
     (shop.url, shop.key) = (url, "osk_0".to_owned());
     shop.send_until("a person is told", || shop.problems() == ["1"]);
@@ -299,7 +299,7 @@ fn a_wrong_url_or_api_key_costs_no_command() {
     shop.key = key;
     shop.send();
     assert_eq!(shop.commands(), ["create done"]);
-    assert!(shop.problems().is_empty());
+    assert_eq!(shop.problems(), [] as [String; 0]);
 }
 
 #[test]

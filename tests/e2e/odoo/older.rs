@@ -42,11 +42,7 @@ fn translate(model: &str, values: &mut Value) {
     for record in values.as_array_mut().into_iter().flatten() {
         translate(model, record);
     }
-    for (field, value) in values
-        .as_object_mut()
-        .map(std::mem::take)
-        .unwrap_or_default()
-    {
+    for (field, value) in values.as_object_mut().map_or_default(std::mem::take) {
         match (model, field.as_str(), Odoo::version()) {
             (_, "is_storable", 17) => {
                 values["detailed_type"] = json!(if value == true { "product" } else { "consu" });

@@ -580,7 +580,7 @@ async fn an_obstacle_is_an_issue_and_no_message(world: World) {
 
     assert_eq!(order.check(&sale), "agrees invoicing_incomplete");
     assert_eq!(order.check(&order.sale()), "agrees");
-    assert!(order.messages(BOOKKEEPING).is_empty());
+    assert_eq!(order.messages(BOOKKEEPING), [] as [Value; 0]);
 }
 
 #[db_test(either)]
@@ -636,7 +636,7 @@ async fn an_unsent_document_is_reported_and_hides_no_other_issue(world: World) {
     books(&mut open).documents[0].day = "2000-01-01".parse().ok();
     assert_eq!(order.check(&open), "agrees invoice_not_sent");
     assert_snapshot!(order.issue_text(), @"The customer has not received INV/1. The ERP doesn't show that invoice as paid, so its email would ask for the money again. Once the money is on your statement, book and match it, and the service sends the invoice. If the customer buys on account, ask your administrator to list this payment method as on account.");
-    assert!(order.messages(BOOKKEEPING).is_empty());
+    assert_eq!(order.messages(BOOKKEEPING), [] as [Value; 0]);
 
     // The ERP rejects the mail, while the payout of a refund waits for an answer.
     let refund_id = order.refund_manually().await;
@@ -676,7 +676,7 @@ async fn a_payout_raises_no_issue_while_it_is_on_its_way(world: World) {
     money(&mut sale).unassigned.push(unassigned(-4));
     assert_eq!(order.check(&sale), "differs payout_stopped");
     assert_snapshot!(order.issue_text(), @"No payout was booked for a refund (10.00 EUR). The customer was refunded 10.00 EUR, which may already be booked as BNK/9. Is that entry for this refund? Yes: set that entry's memo to the sales order number. No: match it with the document that it belongs to, so that the service can book the refund.");
-    assert!(order.messages(BOOKKEEPING).is_empty());
+    assert_eq!(order.messages(BOOKKEEPING), [] as [Value; 0]);
 
     money(&mut sale).unassigned.clear();
     assert!(!order.check(&sale).contains("payment_differs"));
@@ -715,7 +715,7 @@ async fn the_payout_of_a_manual_refund_waits_for_an_answer(world: World) {
 
     assert_eq!(order.resolve(answer("none")).await, 200);
     assert_eq!(order.check(&sale), "agrees refund_not_returned");
-    assert!(order.messages(BOOKKEEPING).is_empty());
+    assert_eq!(order.messages(BOOKKEEPING), [] as [Value; 0]);
 
     assert_eq!(order.resolve(answer("dashboard")).await, 200);
     assert_eq!(order.check(&sale), "not_checked");
@@ -737,7 +737,7 @@ async fn a_refund_by_bank_is_left_to_staff(world: World) {
         .expect(200);
     assert_eq!(world.count("issues"), 0);
     assert_eq!(order.check(&sale), "agrees");
-    assert!(order.messages(BOOKKEEPING).is_empty());
+    assert_eq!(order.messages(BOOKKEEPING), [] as [Value; 0]);
 
     // An earlier answer has made the service pay it out.
     let mut paid_out = sale.clone();
@@ -776,7 +776,7 @@ async fn a_booking_that_fits_no_refund_is_one_issue_until_net_paid_agrees(world:
     money(&mut sale).bookings.push(by_staff(-4));
     assert_eq!(order.check(&sale), "differs payout_stopped");
     assert_snapshot!(order.issue_text(), @"No payout was booked for a refund (6.00 EUR). The service can't match an outgoing payment to a refund, so it has stopped booking this order's payouts. Correct any payment that's wrong. Book an outgoing payment of 6.00 EUR to the customer in the journal it was paid from, with the memo 'S00001'.");
-    assert!(order.messages(BOOKKEEPING).is_empty());
+    assert_eq!(order.messages(BOOKKEEPING), [] as [Value; 0]);
 
     money(&mut sale).bookings.push(by_staff(-6));
     assert_eq!(order.check(&sale), "agrees");
@@ -882,7 +882,7 @@ async fn a_lost_invoice_is_not_made_again_even_for_a_new_sale(world: World) {
     assert_snapshot!(order.issue_text(), @"Posted invoice INV/1 (30.00 EUR) is no longer in the ERP, possibly because the ERP was restored from a backup. Invoice the sales order in the ERP with the same number and date, or with the next number if that one is taken. Don't send the invoice, because the customer may already have it.");
     order.close_issues();
     assert_eq!(order.check(&exported_again), "accepted");
-    assert!(order.messages(BOOKKEEPING).is_empty());
+    assert_eq!(order.messages(BOOKKEEPING), [] as [Value; 0]);
 }
 
 #[db_test(either)]

@@ -383,7 +383,7 @@ async fn impossible_comparison_is_explained(world: World) {
         ],
         &[],
     );
-    assert!(bad.status.code() == Some(2));
+    assert_eq!(bad.status.code(), Some(2));
     assert_snapshot!(masked(String::from_utf8_lossy(&bad.stderr)), @"
     error: invalid value 'yesterday' for '--since <SINCE>': expected a date such as 2026-11-01, or a time such as [time]
 

@@ -262,7 +262,7 @@ async fn a_refund_that_is_corrected_after_its_issue_was_closed_counts_once(world
 
     shop.report("refund", &refund("30.00")).await.expect(201);
     assert_eq!(shop.order().await["balance"]["refunded"], "100");
-    assert!(shop.codes().await.is_empty());
+    assert_eq!(shop.codes().await, [] as [String; 0]);
 }
 
 #[db_test(either)]
@@ -320,5 +320,5 @@ async fn the_desk_records_a_first_payment_that_was_rejected(world: World) {
     operator.post(&path, &form).await.expect(303);
 
     assert_eq!(shop.order().await["balance"]["paid"], "100");
-    assert!(shop.codes().await.is_empty());
+    assert_eq!(shop.codes().await, [] as [String; 0]);
 }

@@ -47,7 +47,10 @@ fn migrating_distributes_each_table_once_by_tenant_on_postgres() {
     let database = Database::empty(Dialect::Postgres);
     database.execute(STAND_IN);
     let url = config(database.url(), &[]).database;
-    assert!(!migrate(&url).expect("the migrations apply").is_empty());
+    assert_ne!(
+        migrate(&url).expect("the migrations apply"),
+        [] as [String; 0]
+    );
     let tables = distributed(&database);
     let everywhere = [
         "api_keys",

@@ -362,10 +362,9 @@ async fn a_new_schema_earlier_in_the_search_path_hides_no_order(world: World) {
     assert_snapshot!(error.to_string(), @"this role's tables are in the schema public, which is not in its search_path; fix the search_path, or set one in DATABASE_URL for a second installation");
 
     rows.execute("ALTER ROLE shop RESET search_path; CREATE SCHEMA second AUTHORIZATION shop");
-    assert!(
-        !migrate("?options=-csearch_path%3Dsecond")
-            .expect("a second installation")
-            .is_empty()
+    assert_ne!(
+        migrate("?options=-csearch_path%3Dsecond").expect("a second installation"),
+        [] as [String; 0]
     );
     fixture.recovers("the search path is restored").await;
 }

@@ -835,7 +835,10 @@ async fn a_refund_after_a_part_has_shipped_is_a_question_whose_answer_ships_the_
         .await
         .expect(201);
     assert_eq!(fixture.balance().await["items"][0]["open"], "1");
-    assert!(html::select(&fixture.page().await, "#state .notice.info").is_empty());
+    assert_eq!(
+        html::select(&fixture.page().await, "#state .notice.info"),
+        [] as [&str; 0]
+    );
 
     let refund =
         json!({"orderId": fixture.order_id, "amount": 10, "currency": "EUR", "items": items(1)});

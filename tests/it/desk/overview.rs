@@ -149,5 +149,5 @@ async fn every_link_leads_to_the_orders_behind_its_figure(world: World) {
         html::text(&flagged, ".orders tbody th"),
         html::text(&all, ".flagged th")
     );
-    assert!(!html::select(&flagged, ".flagged").is_empty());
+    assert_ne!(html::select(&flagged, ".flagged"), [] as [&str; 0]);
 }

@@ -371,7 +371,10 @@ async fn without_dates_an_order_counts_with_all_its_documents(world: World) {
     assert!(
         html::text(&page, ".notice").contains("doesn't date the documents or payments of 1 order.")
     );
-    assert!(html::select(&month(&operator, "2025-12").await, BRIDGE).is_empty());
+    assert_eq!(
+        html::select(&month(&operator, "2025-12").await, BRIDGE),
+        [] as [&str; 0]
+    );
 }
 
 #[db_test(either)]

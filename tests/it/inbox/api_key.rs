@@ -26,7 +26,7 @@ fn run(world: &World, api: &Scripted<Api>, command: &str) -> Output {
 /// Whether a URL has had a part of the key since the last call.
 fn had_key_in_url(api: &Scripted<Api>) -> bool {
     let urls = api.with(|api| std::mem::take(&mut api.urls));
-    assert!(!urls.is_empty());
+    assert_ne!(urls, [] as [String; 0]);
     urls.iter()
         .any(|url| url.contains("ck_1") || url.contains("cs_2"))
 }

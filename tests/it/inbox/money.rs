@@ -41,8 +41,7 @@ fn summary(order: &Value) -> String {
     let line = |line: &Value| {
         let rate = line["taxes"]
             .get(0)
-            .map(|tax| format!(" +{}%", text(&tax["rate"])))
-            .unwrap_or_default();
+            .map_or_default(|tax| format!(" +{}%", text(&tax["rate"])));
         format!(
             "{} {} {}{rate}",
             text(&line["qty"]),

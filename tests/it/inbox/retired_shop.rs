@@ -226,7 +226,7 @@ async fn a_removed_shop_is_not_contacted_and_cannot_send(world: World) {
     shop.relay.drain(&world).await;
 
     assert_eq!(requests(), requests_before);
-    assert!(types(&shop.receiver).is_empty());
+    assert_eq!(types(&shop.receiver), [] as [serde_json::Value; 0]);
     assert_eq!(
         world.count("api_keys WHERE is_revoked AND key_hash IN (SELECT key_hash FROM shops)"),
         1

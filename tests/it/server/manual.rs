@@ -77,7 +77,10 @@ fn a_page_is_found_however_its_link_is_written() {
         assert!(run(&["docs", link]) == read("docs/runbook.md"), "{link}");
     }
     assert!(run(&["docs", "what-never-changes"]).starts_with("# What never changes\n"));
-    assert!(run(&["docs", "examples/minimal"]) == read("examples/minimal/README.md"));
+    assert_eq!(
+        run(&["docs", "examples/minimal"]),
+        read("examples/minimal/README.md")
+    );
 
     assert_snapshot!(error_of("book"), @"order-service: the manual has no page 'book'; 'order-service docs' lists the pages");
     assert!(error_of("runbook#nothing").contains("check-the-status, "));

@@ -80,7 +80,7 @@ async fn translations_are_changed_once(world: World) {
         (fixture.round().await, fixture.store.requests(WRITE)),
         (None, 1)
     );
-    assert!(fixture.issues().is_empty());
+    assert_eq!(fixture.issues(), [] as [serde_json::Value; 0]);
 }
 
 #[db_test(either)]

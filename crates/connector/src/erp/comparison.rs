@@ -39,9 +39,7 @@ pub fn rounding(sale: &Sale<'_>, order: &Order) -> Result<Option<Decimal>, Strin
             sale.currency.unwrap_or("unknown")
         ));
     }
-    let minor_unit = Currency::from_code(ours)
-        .map(Currency::minor_unit)
-        .unwrap_or_default();
+    let minor_unit = Currency::from_code(ours).map_or_default(Currency::minor_unit);
     let Some((theirs, ours)) = totals(sale, order, minor_unit.scale()) else {
         let ours = order.items.len();
         let theirs = sale.lines;

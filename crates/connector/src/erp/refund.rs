@@ -206,10 +206,7 @@ mod tests {
         let order =
             Order::read(&json::parse(order.as_bytes()).expect("JSON")).expect("it is an order");
         let text = |line: model::order::OrderLine| {
-            let pieces = line
-                .line_id
-                .map(|_| format!("{} × ", line.qty))
-                .unwrap_or_default();
+            let pieces = line.line_id.map_or_default(|_| format!("{} × ", line.qty));
             let rate = line
                 .taxes
                 .first()

@@ -343,8 +343,7 @@ impl<'a> TaxResolver<'a> {
         let scope = overriding
             .or(exemption)
             .or(self.country)
-            .map(|scope| format!("{scope}:"))
-            .unwrap_or_default();
+            .map_or_default(|scope| format!("{scope}:"));
         let missing = Source::Tax(format!("{scope}{}", rates_text(rates)));
         Failure::Unmapped {
             missing,
@@ -457,7 +456,7 @@ fn as_options(taxes: &[&Tax], scope: Option<&str>) -> String {
 
 /// The option that selects this tax.
 fn as_option(tax: &Tax, scope: Option<&str>) -> String {
-    let scope = scope.map(|scope| format!("{scope}:")).unwrap_or_default();
+    let scope = scope.map_or_default(|scope| format!("{scope}:"));
     let rates = rates_text(&tax.rates);
     format!("--tax {scope}{rates}={} ('{}')", tax.id, tax.name)
 }

@@ -427,8 +427,7 @@ impl Api {
         let cell = |row: &Row, column: &str| {
             row.iter()
                 .find(|(known, _)| *known == column)
-                .map(|(_, text)| text.clone())
-                .unwrap_or_default()
+                .map_or_default(|(_, text)| text.clone())
         };
         let data: Vec<Vec<String>> = rows
             .iter()

@@ -201,7 +201,7 @@ impl<'a> Mapping<'a> {
 
     fn products_with(&self, code: &str) -> &[Product] {
         let products = self.master_data.products.get(code);
-        products.map(Vec::as_slice).unwrap_or_default()
+        products.map_or_default(Vec::as_slice)
     }
 
     /// The unit price, including tax if Odoo's taxes are included in prices. `None` leaves the price

@@ -155,7 +155,7 @@ pub(crate) fn json_number(decimal: &impl ToString) -> Value {
 
 /// The cell of an import for a many2one field. An empty cell leaves the field empty.
 pub(crate) fn id_cell(id: Option<i64>) -> String {
-    id.map(|id| id.to_string()).unwrap_or_default()
+    id.map_or_default(|id| id.to_string())
 }
 
 /// Escapes text for an HTML field.

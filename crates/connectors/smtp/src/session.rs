@@ -339,7 +339,7 @@ impl Smtp {
         let Some(code) = error.status() else {
             return self.transport_failure(error, stage);
         };
-        let text = error.source().map(ToString::to_string).unwrap_or_default();
+        let text = error.source().map_or_default(ToString::to_string);
         let text = Redactor::new(&self.secrets).redact(&text);
         let text = recipient.map_or_else(
             || text.clone(),

@@ -516,7 +516,10 @@ mod tests {
             street::lines(&order, Role::Shipping, &named),
             ["Elm St 7 8"]
         );
-        assert!(unread(&order, &named).is_empty());
+        assert_eq!(
+            unread(&order, &named),
+            [] as [connector::shop::UnreadField; 0]
+        );
     }
 
     #[test]

@@ -167,9 +167,7 @@ impl ShopConnector for WooCommerce {
         let parsed = snapshot::parse_json(payload)
             .ok()
             .zip(Settings::parse(settings).ok());
-        parsed
-            .map(|(order, settings)| stock::ordered(&order, channel, &settings))
-            .unwrap_or_default()
+        parsed.map_or_default(|(order, settings)| stock::ordered(&order, channel, &settings))
     }
 
     fn unread_fields(&self, payload: &str, settings: &str) -> Vec<UnreadField> {

@@ -278,8 +278,7 @@ fn summary(body: &Json, order_id: &str, totals: Option<&Totals>) -> Summary {
     };
     let links = body
         .get("_links")
-        .map(|links| list(links, "self"))
-        .unwrap_or_default();
+        .map_or_default(|links| list(links, "self"));
     let home = links
         .first()
         .and_then(|link| link.text("href")?.split_once("/wp-json/"));

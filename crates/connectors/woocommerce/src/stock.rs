@@ -22,9 +22,7 @@ pub(super) const ALL_VARIATIONS: &str = "/wp-json/wc/v3/variations";
 
 /// The path of the products, or of the variations of one.
 pub(super) fn collection(parent: Option<i64>) -> String {
-    let variations = parent
-        .map(|id| format!("/{id}/variations"))
-        .unwrap_or_default();
+    let variations = parent.map_or_default(|id| format!("/{id}/variations"));
     format!("/wp-json/wc/v3/products{variations}")
 }
 

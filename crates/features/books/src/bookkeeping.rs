@@ -437,9 +437,7 @@ fn advice_on_failed_mail(number: &str, ledger: &Ledger, sale: &Sale) -> String {
         _ => format!(
             "The email failed or bounced. The document's log in the ERP shows why. Resend it from \
              there, then choose Check again.{}",
-            in_erp
-                .map(|to| format!(" It goes to {to}."))
-                .unwrap_or_default()
+            in_erp.map_or_default(|to| format!(" It goes to {to}."))
         ),
     }
 }

@@ -414,7 +414,7 @@ fn issue_about(
         Some(tax_issues::advice(comparison, ledger))
     } else {
         let advice = advice(first, comparison, ledger);
-        issue = issue.forms(advice.map(|one| one.forms(ledger)).unwrap_or_default());
+        issue = issue.forms(advice.map_or_default(|one| one.forms(ledger)));
         issue.params.next_step = advice.and_then(Advice::next_step);
         advice.map(|advice| advice.text(first, comparison, ledger))
     };

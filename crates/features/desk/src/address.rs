@@ -244,7 +244,7 @@ async fn page(
         entry,
         kind,
         version,
-        current: current.as_ref().map(address_lines).unwrap_or_default(),
+        current: current.as_ref().map_or_default(address_lines),
         recipient: RECIPIENT.iter().map(input).collect(),
         street: value(
             "lines",

@@ -57,8 +57,7 @@ impl AttemptRow {
             status: badge::of_attempt(attempt.outcome),
             text: attempt
                 .detail
-                .map(|detail| display::sentence(&detail))
-                .unwrap_or_default(),
+                .map_or_default(|detail| display::sentence(&detail)),
         }
     }
 }

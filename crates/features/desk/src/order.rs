@@ -339,8 +339,7 @@ fn headline(entry: &Entry, dead_letters: &[DeadLetterView], events: &[HistoryEve
     let named = entry
         .erp_reference
         .as_ref()
-        .map(|name| format!(" as {name}"))
-        .unwrap_or_default();
+        .map_or_default(|name| format!(" as {name}"));
     let has_issue = dead_letters.iter().any(DeadLetterView::is_for_erp);
     let (text, since) = match entry.status {
         Status::Confirmed => (format!("The ERP has it{named}"), arrival),

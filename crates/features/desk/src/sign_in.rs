@@ -99,7 +99,7 @@ impl From<Problem> for Refusal {
 
 fn query(request: &HttpRequest) -> Vec<(String, String)> {
     let fields = web::Query::<Vec<(String, String)>>::from_query(request.query_string());
-    fields.map(web::Query::into_inner).unwrap_or_default()
+    fields.map_or_default(web::Query::into_inner)
 }
 
 fn field<'a>(fields: &'a [(String, String)], name: &str) -> &'a str {

@@ -291,8 +291,7 @@ fn line(event: HistoryEvent, effect: Option<&Effect>) -> Option<Line> {
                 .map(|currency| currency.format_amount(payment.amount));
             let reference = payment
                 .reference
-                .map(|reference| format!(", {reference}"))
-                .unwrap_or_default();
+                .map_or_default(|reference| format!(", {reference}"));
             let detail = format!("{}{reference}", payment.method);
             Line {
                 title: format!("Paid: {}", amount.unwrap_or_default()),
@@ -357,8 +356,7 @@ fn line(event: HistoryEvent, effect: Option<&Effect>) -> Option<Line> {
         EventData::Decision(made) => {
             let named = made
                 .erp_reference
-                .map(|name| format!(": {name}"))
-                .unwrap_or_default();
+                .map_or_default(|name| format!(": {name}"));
             Line {
                 title: format!("{}{named}", capitalized(decision(&made.decision))),
                 by: Some(made.client_id),

@@ -169,8 +169,7 @@ fn outage(connection: &Health, facts: &TenantFacts) -> News {
     let subject = format!("{}: {state}", connection.id.label());
     let since = connection
         .since
-        .map(|since| since.format(" since %-d %b %H:%M UTC").to_string())
-        .unwrap_or_default();
+        .map_or_default(|since| since.format(" since %-d %b %H:%M UTC").to_string());
     let mut lines = vec![format!("{subject}{since}.")];
     if connection.error.is_some() {
         let kind = kind_of_failure(connection, facts);
@@ -207,9 +206,7 @@ fn kind_of_failure(connection: &Health, facts: &TenantFacts) -> &'static str {
 fn recovery(connection: &Health) -> News {
     let subject = format!("{}: healthy again", connection.id.label());
     let waiting = connection.backlog.filter(|backlog| *backlog > 0);
-    let waiting = waiting
-        .map(|backlog| format!(" Still being processed: {backlog}."))
-        .unwrap_or_default();
+    let waiting = waiting.map_or_default(|backlog| format!(" Still being processed: {backlog}."));
     let text = format!("{subject}.{waiting}");
     (subject, text)
 }

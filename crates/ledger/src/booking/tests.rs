@@ -73,7 +73,7 @@ fn book(step: &Booking, facts: &mut Vec<String>) -> String {
         Booking::Post { document, book_on } => {
             let draft = draft_among(facts, document);
             *draft = draft.replace(" draft", "");
-            let day = book_on.map(|day| format!(" on {day}")).unwrap_or_default();
+            let day = book_on.map_or_default(|day| format!(" on {day}"));
             format!("post {}{day}", document.0)
         }
         Booking::PayOut(payout) => {

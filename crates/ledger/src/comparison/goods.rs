@@ -106,9 +106,7 @@ impl<'a> GoodsComparison<'a> {
 
     fn add_ordered_line(&mut self, line: MatchedLine<'a>, product: Product<'a>) {
         let MatchedLine { ordered, sold } = line;
-        let mut erp = sold
-            .map(|sold| ErpGoods::of(sold, Some(ordered)))
-            .unwrap_or_default();
+        let mut erp = sold.map_or_default(|sold| ErpGoods::of(sold, Some(ordered)));
 
         // In an ERP that accounts for all goods, nothing is open of a line that staff have deleted.
         let is_deleted = sold.is_none() && self.has_all_movements();

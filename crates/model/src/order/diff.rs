@@ -216,8 +216,7 @@ fn line_changes(old: &OrderLine, new: &OrderLine) -> Vec<OrderChange> {
     } else if old.total != new.total {
         add(ChangedField::Price, |line| {
             line.total
-                .map(|total| total.normalize().to_string())
-                .unwrap_or_default()
+                .map_or_default(|total| total.normalize().to_string())
         });
     }
     // A product that has left the catalogue has no SKU any more.

@@ -145,9 +145,8 @@ fn set(config: &Config, db: &mut Db, args: &Set) -> Result<(), CliError> {
 }
 
 fn save(config: &Config, db: &mut Db, mut wanted: Connection) -> Result<(), CliError> {
-    let previous = find(db, &wanted.tenant_id, Destination::Erp)?
-        .map(|previous| previous.options)
-        .unwrap_or_default();
+    let previous =
+        find(db, &wanted.tenant_id, Destination::Erp)?.map_or_default(|previous| previous.options);
     wanted.options = bookkeeping::with_start(wanted.options, &previous, db.now()?);
 
     connection::save(config, db, &wanted)?;

@@ -424,7 +424,7 @@ impl<'a> Play<'a> {
             .chain(&issues)
             .filter_map(|row| row["text"].as_str())
             .collect();
-        let sale = self.sale().map(|sale| sale.to_string()).unwrap_or_default();
+        let sale = self.sale().map_or_default(|sale| sale.to_string());
         format!(
             "{}  clerk: {:?}\n  {:?}\n  {:?}\n{sale}  {}",
             self.sequence,

@@ -60,7 +60,7 @@ async fn an_invoice_waits_visibly_while_its_payment_is_not_booked_yet(world: Wor
     let page = operator.page("/desk/unbooked").await;
     assert!(page.contains("INV/1"), "{page}");
     assert!(html::select(&page, ".unbooked .badge").is_empty(), "{page}");
-    assert!(order.messages(BOOKKEEPING).is_empty());
+    assert_eq!(order.messages(BOOKKEEPING), [] as [serde_json::Value; 0]);
 }
 
 #[db_test(either)]
@@ -89,7 +89,7 @@ async fn listing_a_method_as_on_account_sends_its_withheld_invoices(world: World
     let sale = order.unpaid_sale(3);
     order.send_invoices(&["cheque"]);
     assert_eq!(order.check(&sale), "agrees");
-    assert!(order.messages(BOOKKEEPING).is_empty());
+    assert_eq!(order.messages(BOOKKEEPING), [] as [serde_json::Value; 0]);
     world
         .database()
         .execute("UPDATE order_checks SET due_at = NULL");

@@ -215,7 +215,7 @@ async fn it_needs_a_confirmation_and_a_date_at_least_30_days_ago(world: World) {
     for days_ago in [0, 28] {
         assert!(rejected(&erase_before(days_ago, &["--yes"])).contains("--before"));
     }
-    assert!(erased_orders(&world).is_empty());
+    assert_eq!(erased_orders(&world), [] as [String; 0]);
 
     erased(&erase_before(30, &["--yes"]), 1);
 }

@@ -413,8 +413,7 @@ async fn a_refund_and_an_amendment_of_one_order_are_never_leased_together_for_od
         };
         lease::lease(&mut db, &queue, TERMS)
             .expect("the database works")
-            .map(|(_, leased)| leased)
-            .unwrap_or_default()
+            .map_or_default(|(_, leased)| leased)
     };
     let refund = json!({"orderId": order_id, "amount": "5", "currency": "EUR"});
 

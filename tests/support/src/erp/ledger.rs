@@ -129,7 +129,7 @@ impl Ledger {
                 .iter()
                 .position(|one| *one == document.reference);
             let body = match (document.is_order(), self.deduplication) {
-                (true, Deduplication::Key) => index.map(order_body).unwrap_or_default(),
+                (true, Deduplication::Key) => index.map_or_default(order_body),
                 (true, _) => String::new(),
                 (false, _) => DOCUMENT_BODY.to_owned(),
             };

@@ -163,7 +163,7 @@ pub(super) fn customer_columns(order: &Order, id: &ExternalId, address: Option<&
     ];
 
     let phone = phone_of_customer(order).or(address.and_then(phone_of_address));
-    let place = address.map(address_columns).unwrap_or_default();
+    let place = address.map_or_default(address_columns);
     columns
         .into_iter()
         .filter_map(|(column, text)| Some((column, text?)))

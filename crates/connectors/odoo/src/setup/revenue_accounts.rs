@@ -90,7 +90,7 @@ pub(super) async fn advice(session: &Session<'_>) -> Result<Vec<String>, Failure
         if let Some(own) = default_receivable {
             receivable = chart.account(chart.rules.replaced(own, position)).await?;
         }
-        let receivable = receivable.map(|account| account.name).unwrap_or_default();
+        let receivable = receivable.map_or_default(|account| account.name);
 
         for product in products_with(session, &mut chart, tax.rate, &samples).await? {
             let Some(id) = chart.account_of(&product, position).await? else {

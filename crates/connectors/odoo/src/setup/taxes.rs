@@ -28,7 +28,7 @@ pub(super) async fn open_choice(
     };
     let is_chosen_wrongly = tax::problems(taxes, chosen, None, None).contains(&choice);
 
-    let scope = home.map(|home| format!("{home}:")).unwrap_or_default();
+    let scope = home.map_or_default(|home| format!("{home}:"));
     Ok(Some(match of_products(session, taxes, rate).await?[..] {
         [only] if !is_chosen_wrongly => format!(
             "the ERP has several taxes of {rate} %, and your products have '{}'; to use it, run \

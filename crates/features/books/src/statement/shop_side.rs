@@ -178,7 +178,7 @@ fn credits(ledger: &Ledger, restated: &Order, refunded_at: &[Timestamp]) -> Vec<
             .into_iter()
             .flatten()
             .map(|part| (part.line, part.amount));
-        let tax = known.map(|one| one.tax.clone()).unwrap_or_default();
+        let tax = known.map_or_default(|one| one.tax.clone());
 
         entries.push(ShopEntry {
             kind: Kind::Credits,

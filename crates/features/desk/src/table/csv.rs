@@ -43,7 +43,7 @@ fn row(table: &mut String, cells: &[Cell]) {
         match cell {
             Cell::Text(text) => quoted(table, text),
             Cell::Date(day) => quoted(table, &day.to_string()),
-            Cell::Time(time, _) => quoted(table, &time.map(db::rfc3339).unwrap_or_default()),
+            Cell::Time(time, _) => quoted(table, &time.map_or_default(db::rfc3339)),
             // A minus sign isn't escaped, so that numbers add up.
             Cell::Number(number) => table.extend(number.map(|number| number.to_string())),
         }

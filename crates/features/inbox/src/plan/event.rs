@@ -55,7 +55,7 @@ impl InboxPlanner<'_> {
     /// put back, the snapshot that looks stale is really the newest. Fetching the order shows which
     /// is true. If that is impossible, an operator has to look.
     fn check_stale_snapshot(&mut self, stale: &Snapshot) {
-        let date = stale.modified_at.map(db::rfc3339).unwrap_or_default();
+        let date = stale.modified_at.map_or_default(db::rfc3339);
         let issue = Issue::new(IssueCode::StaleSnapshot).subject(&date);
         let news = self.news_in_stale_snapshot(stale);
 

@@ -151,7 +151,7 @@ fn issue_about_losses(applied: &Snapshot, incoming: &Snapshot) -> Option<Issue> 
     }
 
     // The closed issue keeps only its subject, so the ids of the lost refunds are stored there.
-    let date = applied.modified_at.map(db::rfc3339).unwrap_or_default();
+    let date = applied.modified_at.map_or_default(db::rfc3339);
     let subject = format!("{date} {}", refund_ids.join(" "));
     Some(
         issue

@@ -99,7 +99,7 @@ pub(super) fn of_connection(connection: &Connection) -> Result<Vec<GivenOption>,
         let name = option.get_long().unwrap_or_default();
         let stored_value = columns.get(name).or(find(&stored, option, &declared));
 
-        for value in stored_value.map(values).unwrap_or_default() {
+        for value in stored_value.map_or_default(values) {
             let name = name.to_owned();
             given.push(GivenOption { name, value });
         }

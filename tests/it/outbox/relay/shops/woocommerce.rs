@@ -33,8 +33,7 @@ pub struct Woocommerce {
 fn parts(request: &Request) -> Vec<&str> {
     let path = request.path.split('?').next().unwrap_or_default();
     path.split_once("/orders/")
-        .map(|(_, rest)| rest.split('/').collect())
-        .unwrap_or_default()
+        .map_or_default(|(_, rest)| rest.split('/').collect())
 }
 
 /// What WordPress makes of the request. A POST to an order or an entry updates it.
