@@ -213,14 +213,11 @@ fn payment_reversed(ledger: &Ledger, about_goods: &str) -> Option<Issue> {
 /// A customer pays 100 and charges it back. Staff note that in the shop as a manual refund of 100.
 /// If the ledger counted both, the customer would seem to have got 200.
 ///
-/// An order that counts as paid again has had its reversal made good, so nothing is asked. That
-/// doesn't follow after a reduction or a repayment: 100 are paid for 40, and 30 go back twice.
+/// The answer changes net paid even if the order counts as paid, as it does after a reduction or a
+/// won dispute.
 fn may_be_reversals(ledger: &Ledger) -> Vec<Issue> {
     let balance = ledger.balance();
-    let had_surplus = !ledger.reduced_lines().is_empty() || !balance.repaid.is_zero();
-    let is_made_good = balance.is_paid() && !had_surplus;
-    let has_unexplained_reversal = balance.reversed > balance.unreturned && !is_made_good;
-    if !has_unexplained_reversal {
+    if balance.reversed <= balance.unreturned {
         return Vec::new();
     }
 

@@ -223,14 +223,35 @@ async fn a_chargeback_and_a_returned_refund_settle_a_reduced_order(world: World)
 }
 
 #[db_test(either)]
-async fn a_chargeback_that_a_payment_has_made_good_raises_no_question(world: World) {
+async fn a_returned_refund_after_a_won_dispute_counts(world: World) {
     let (shop, _api) = play(&world, &[ChargeBack("5")]).await;
     win_dispute(&world).await;
     let refunded = with_refund(mugs(9, "processing", 2), "5.00");
     save(&world, &shop, &refunded).await;
     done(&world, "refund_awaiting_details").await;
+    answer(&world, QUESTION, "separate_money").await;
 
     assert_eq!(balance(&world).await, ["15", "0"]);
+    assert_eq!(codes(&world), NO_ISSUES);
+}
+
+#[db_test(either)]
+async fn a_won_dispute_does_not_end_the_open_question(world: World) {
+    let _shop = play(&world, &[Refund("5.00"), BookByHand, ChargeBack("5")]).await;
+    win_dispute(&world).await;
+    assert_eq!(codes(&world), [QUESTION]);
+
+    answer(&world, QUESTION, "same_money").await;
+    assert_eq!(balance(&world).await, ["20", "5"]);
+    assert_eq!(codes(&world), ["refund_not_returned"]);
+}
+
+#[db_test(either)]
+async fn a_won_dispute_without_a_refund_raises_nothing(world: World) {
+    let _shop = play(&world, &[ChargeBack("5")]).await;
+    win_dispute(&world).await;
+
+    assert_eq!(balance(&world).await, ["20", "0"]);
     assert_eq!(codes(&world), NO_ISSUES);
 }
 
