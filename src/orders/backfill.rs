@@ -1,5 +1,5 @@
-//! Completes the orders that a migration has left without their payment status, dates or search
-//! terms. SQL cannot do it, because the ledger decides the first two.
+//! Completes the orders that a migration has left without their sums, payment status, dates or
+//! search terms. SQL cannot do it, because the ledger decides the first three.
 
 use diesel::prelude::*;
 
@@ -37,6 +37,7 @@ pub fn after_migrations(db: &mut Db, applied: &[String]) -> Result<(), DbError> 
 
     if is_applied(ORDER_DATES) {
         for tenant_id in api_key::tenants(db)? {
+            add_money_booked_by_hand(db, &tenant_id)?;
             for_each_order(db, &tenant_id, add_dates_and_words)?;
         }
     }
@@ -89,6 +90,28 @@ fn complete_order(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<(
         .chain(row.erp_reference.clone());
 
     names::add(db, tenant_id, terms.map(|term| (&row.order_id, term)))
+}
+
+/// Stores the ledger's sums of payments and refunds. The rows of 0.2.0 omit what was booked by hand.
+fn add_money_booked_by_hand(db: &mut Db, tenant_id: &TenantId) -> Result<(), DbError> {
+    let ids: Vec<OrderId> = on_db!(&mut *db, |conn| orders::table
+        .filter(orders::tenant_id.eq(tenant_id))
+        .filter(orders::booked_by_hand.is_not_null())
+        .select(orders::order_id)
+        .load(conn))?;
+
+    for order_id in &ids {
+        let Some(ledger) = stored_ledger::find(db, tenant_id, order_id)? else {
+            continue;
+        };
+        let sums = (
+            orders::paid_amount.eq(ledger.paid().normalize().to_string()),
+            orders::refunded_amount.eq(ledger.balance().refunded.normalize().to_string()),
+        );
+        let row = orders::table.find((tenant_id, order_id));
+        on_db!(&mut *db, |conn| diesel::update(row).set(sums).execute(conn))?;
+    }
+    Ok(())
 }
 
 /// Stores an order's dates, and replaces the search terms of its names. An erased order has no

@@ -256,6 +256,7 @@ async fn assert_orders(saved: Saved, database: &Database, service: &Process, rec
         let was_miscounted =
             saved == Saved::Release("0.2.0") || expected["balance"]["netSale"] == "-37.5";
         if was_miscounted && reference == "woocommerce/sk/44" {
+            expected["refundedAmount"] = json!("50");
             expected["balance"] = json!({
                 "paid": "12.5", "refunded": "50", "credited": "12.5", "netSale": "0", "owed": "0",
             });
@@ -266,6 +267,11 @@ async fn assert_orders(saved: Saved, database: &Database, service: &Process, rec
                 assert_eq!(order[field], *value, "{field} of {reference}");
             }
         }
+        assert_eq!(order["paidAmount"], order["balance"]["paid"], "{reference}");
+        assert_eq!(
+            order["refundedAmount"], order["balance"]["refunded"],
+            "{reference}"
+        );
         // A balance has gained fields since version 0.3.0.
         for (field, value) in expected["balance"].as_object().into_iter().flatten() {
             assert_eq!(order["balance"][field], *value, "{field} of {reference}");
