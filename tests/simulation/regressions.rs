@@ -1073,3 +1073,17 @@ fn the_refund_of_a_cancelled_order_is_owed_although_staff_confirm_its_sale_again
     ];
     assert_properties_hold(setup, &events.map(Step::plain));
 }
+
+#[test]
+fn a_refund_of_a_cancelled_order_has_the_tax_of_its_units_after_reopening() {
+    let setup = Setup {
+        ordered: [3, 1],
+        has_clerk: false,
+        invoice: Some(InvoiceWhen::Paid),
+        ..BY_CARD
+    };
+    for cancel in [CancelAtDesk, CancelInErp, Event::CancelInShop] {
+        let steps = [cancel, Event::RefundAmount(10), Reopen].map(Step::plain);
+        assert_properties_hold(setup, &steps);
+    }
+}

@@ -24,7 +24,7 @@ type Shares<'a> = Vec<(&'a OrderLine, Decimal)>;
 /// the order has several tax rates, and the amount is the price of whole units at exactly one.
 pub(super) fn lines_at_one_rate<'a>(refund: &ShopRefund, ledger: &'a Ledger) -> Shares<'a> {
     // A refund first returns what the customer has overpaid, which is no price of any units.
-    if !refund.lines.is_empty() || ledger.refund_due().is_some() {
+    if !refund.lines.is_empty() || ledger.is_overpaid() {
         return Vec::new();
     }
 
