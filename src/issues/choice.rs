@@ -7,7 +7,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Issue, IssueCode};
+use super::Issue;
 
 /// The choice if a customer has taken the money of a paid order back.
 pub(crate) const TAKEN_BACK: (&str, &str) =
@@ -56,7 +56,7 @@ impl Issue {
             return self.params.choices.clone();
         }
 
-        to_choices(choices_of(self.code))
+        to_choices(self.code.declaration().choices)
     }
 }
 
@@ -65,61 +65,4 @@ fn to_choices(choices: &[(&str, &str)]) -> Vec<Choice> {
         .iter()
         .map(|(answer, step)| Choice::new(answer, step))
         .collect()
-}
-
-/// The choices that do not depend on an order's figures. The code's text ends with their question.
-fn choices_of(code: IssueCode) -> &'static [(&'static str, &'static str)] {
-    match code {
-        IssueCode::OrderDeleted => &[("Yes", "choose Done"), ("No", "cancel the order here")],
-        IssueCode::PaymentReversed => &[
-            PAYS_AFTER_ALL,
-            (
-                "No",
-                "choose Done, which accepts the loss and lets any open goods ship unpaid",
-            ),
-        ],
-        IssueCode::PaymentInDoubt => &[
-            TAKEN_BACK,
-            ("No, you still have the money", "lift the hold in the shop"),
-        ],
-        IssueCode::CancelledInErp => &[
-            (
-                "Yes",
-                "refund whatever the customer doesn't keep in the shop",
-            ),
-            ("No", "cancel the order"),
-        ],
-        IssueCode::OrderReopened => &[
-            ("Yes", "create a new order in the shop and choose Done"),
-            ("No", "cancel the order in the shop again"),
-        ],
-        IssueCode::GoodsStopped => &[
-            ("Yes", "resume the order in the shop"),
-            ("No", "cancel the order"),
-        ],
-        IssueCode::ReopenedInErp => &[
-            ("Yes", "reopen the order in the shop"),
-            ("No", "cancel the sales order in the ERP again"),
-        ],
-        IssueCode::CancelledAfterShipping => &[
-            ("Yes", "confirm the sales order in the ERP again"),
-            ("No", "book the return in the ERP once the goods are back"),
-        ],
-        IssueCode::GoodsReturned => &[
-            (
-                "The money",
-                "refund those goods in the shop, including their quantities",
-            ),
-            (
-                "The same goods again",
-                "ship them from the ERP, on the same sales order line",
-            ),
-            (
-                "Other goods in exchange",
-                "don't issue a refund, but add the other goods to the sales order as a free line \
-                 and then accept the difference",
-            ),
-        ],
-        _ => &[],
-    }
 }

@@ -1,12 +1,10 @@
-//! The one table that classifies the issue codes, and the questions that it answers.
-//!
-//! The table has no wildcard, so a new code does not compile until it has a row.
+//! The classes of issue codes, and the questions that they answer.
 
 use super::IssueCode;
 
 /// The part of the service that raises an issue, and deletes the issue when its cause is gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Owner {
+pub(super) enum Owner {
     /// The inbox. Each time it evaluates an order, it deletes those of its issues that its planner
     /// does not raise again. That includes an issue which other code has raised with such a code.
     Inbox,
@@ -35,7 +33,7 @@ enum Owner {
 /// Every meaning but `Temporary` is permanent: the cleaner never deletes the closed issue, and the
 /// inbox keeps it although its planner no longer raises it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Closing {
+pub(super) enum Closing {
     /// The operator has dealt with the issue, and the service may forget that later.
     Temporary,
     /// The service goes on relying on the decision, for example to ignore a reused order id.
@@ -50,7 +48,7 @@ enum Closing {
 
 /// Under which alert the metrics report an issue. All three are warnings, because they ask a clerk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Urgency {
+pub(super) enum Urgency {
     /// Goods may fail to ship, or ship wrongly, until an operator acts.
     Alert,
     /// A refund is not in the ERP's books. The customer already has the money.
@@ -61,7 +59,7 @@ enum Urgency {
 
 /// A property that only some codes have. Each is explained at the method that reads it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Flag {
+pub(super) enum Flag {
     /// See [`IssueCode::is_about_event`].
     AboutEvent,
     /// See [`IssueCode::is_retried`].
@@ -76,168 +74,8 @@ enum Flag {
     StockInDoubt,
     /// See [`IssueCode::explains_difference`].
     ExplainsDifference,
-    /// See [`IssueCode::quotes_error`].
-    QuotesError,
-}
-
-/// One row of the table.
-struct IssueClass {
-    owner: Owner,
-    closing: Closing,
-    urgency: Urgency,
-    flags: &'static [Flag],
-}
-
-/// The table.
-#[rustfmt::skip]
-#[expect(clippy::match_same_arms, reason = "each code has a row of its own")]
-fn classify(code: IssueCode) -> IssueClass {
-    use Closing::{Accepts, BooksPayment, BooksRefund, Permanent, Temporary};
-    use Flag::{
-        AboutEvent, AllowsImport, AwaitsShop, BlocksImport, ExplainsDifference, QuotesError,
-        Retried, StockInDoubt,
-    };
-    use IssueCode as C;
-    use Owner::{
-        Amendment, Api, Checkout, Comparison, ErpKey, ErpPoll, Inbox, Ledger, ShopPoll, StockSync,
-    };
-    use Urgency::{Alert, FigureWarning, RefundWarning};
-
-    let (owner, closing, urgency, flags): (Owner, Closing, Urgency, &[Flag]) = match code {
-        // Webhook events
-        C::InternalError   => (Inbox, Temporary, Alert, &[AboutEvent, Retried]),
-        C::ShopKeyRevoked  => (Inbox, Temporary, Alert, &[AboutEvent, Retried]),
-        C::EventUnreadable => (Inbox, Temporary, Alert, &[AboutEvent, QuotesError]),
-        C::StaleSnapshot   => (Inbox, Temporary, Alert, &[AboutEvent, AllowsImport, StockInDoubt,
-                                                          AwaitsShop, QuotesError]),
-
-        // Reading and importing a shop's order
-        C::OrderIdReused       => (Inbox, Permanent, Alert, &[StockInDoubt]),
-        C::LostInShop          => (Inbox, Permanent, Alert, &[]),
-        C::OrderUnreadable     => (Inbox, Temporary, Alert, &[BlocksImport, StockInDoubt]),
-        C::OrderIncomplete     => (Inbox, Temporary, Alert, &[AwaitsShop, QuotesError]),
-        C::ImportRejected      => (Inbox, Temporary, Alert, &[BlocksImport, StockInDoubt]),
-        C::UnknownStatus       => (Inbox, Temporary, Alert, &[BlocksImport, StockInDoubt,
-                                                              AllowsImport]),
-        C::PurchaseDateUnknown => (Inbox, Temporary, Alert, &[BlocksImport, StockInDoubt,
-                                                              AllowsImport, AwaitsShop,
-                                                              QuotesError]),
-        C::PurchaseBackdated   => (Inbox, Temporary, Alert, &[BlocksImport, StockInDoubt,
-                                                              AllowsImport]),
-        C::DeletedBeforeImport => (Inbox, Temporary, Alert, &[BlocksImport]),
-        C::MissingAfterRestore => (Inbox, Temporary, Alert, &[BlocksImport]),
-        C::ImportUnconfirmed   => (Inbox, Temporary, Alert, &[BlocksImport, StockInDoubt,
-                                                              AllowsImport]),
-
-        // Edits
-        C::OrderChanged   => (Inbox,     Temporary, Alert, &[StockInDoubt, ExplainsDifference,
-                                                             QuotesError]),
-        C::ChangeConflict => (Inbox,     Temporary, Alert, &[StockInDoubt, ExplainsDifference]),
-        C::ChangeReverted => (Inbox,     Temporary, Alert, &[StockInDoubt, ExplainsDifference]),
-        C::ChangeRejected => (Amendment, Temporary, Alert, &[StockInDoubt, ExplainsDifference,
-                                                             QuotesError]),
-
-        // Checkout fields
-        C::AddressIncomplete => (Inbox, Temporary, Alert, &[]),
-
-        // Stopping and reopening an order
-        C::OrderDeleted           => (Inbox, Temporary, Alert, &[]),
-        C::OrderReopened          => (Inbox, Temporary, Alert, &[StockInDoubt]),
-        C::ReopenWaiting          => (Inbox, Temporary, Alert, &[StockInDoubt]),
-        C::PaymentFailed          => (Inbox, Temporary, Alert, &[]),
-        C::UnpaidOnHold           => (Inbox, Permanent, Alert, &[]),
-        C::RefundedGoodsOpen      => (Inbox, Temporary, Alert, &[]),
-        C::CancelRejected         => (Inbox, Temporary, Alert, &[ExplainsDifference]),
-        C::RefundedButShipped     => (Inbox, Temporary, Alert, &[ExplainsDifference]),
-        C::RefundedExceptGiftCard => (Inbox, Temporary, Alert, &[]),
-
-        // Payments
-        C::PaymentAwaitingOrder  => (Inbox, Temporary,    Alert, &[]),
-        C::PaymentAwaitingRefund => (Inbox, Temporary,    Alert, &[AwaitsShop, QuotesError]),
-        C::PaymentMismatch       => (Inbox, BooksPayment, Alert, &[ExplainsDifference]),
-        C::PaymentNotSent        => (Inbox, BooksPayment, Alert, &[ExplainsDifference,
-                                                                   QuotesError]),
-
-        // Refunds
-        C::RefundAwaitingDetails => (Inbox, BooksRefund, RefundWarning, &[ExplainsDifference,
-                                                                          AwaitsShop, QuotesError]),
-        C::RefundNotSent         => (Inbox, BooksRefund, RefundWarning, &[ExplainsDifference]),
-        C::RefundsUnreadable     => (Inbox, Permanent,   RefundWarning, &[ExplainsDifference]),
-        C::RefundsHidden         => (Inbox, Temporary,   RefundWarning, &[ExplainsDifference]),
-        C::RefundMissing         => (Inbox, Temporary,   RefundWarning, &[AwaitsShop, QuotesError]),
-        C::RefundDeleted         => (Inbox, Permanent,   RefundWarning, &[ExplainsDifference,
-                                                                          QuotesError]),
-
-        // Money that a client of the API has reported
-        C::MoneyNotRecorded => (Api, Permanent, Alert, &[ExplainsDifference]),
-
-        // The ledger
-        C::PaidNotRefunded => (Ledger, Permanent, Alert, &[]),
-        C::PaymentDue      => (Ledger, Permanent, Alert, &[]),
-        C::GoodsStopped    => (Ledger, Permanent, Alert, &[]),
-        C::GoodsReturned   => (Ledger, Accepts,   Alert, &[]),
-
-        // A payment that exceeds the total
-        C::PaymentMayBeDuplicate => (Ledger, Permanent, Alert, &[]),
-
-        // The goods of a refund
-        C::RefundedGoodsUnclear => (Ledger, Permanent, Alert, &[]),
-        C::RefundMayBeDiscount => (Ledger,  Permanent, Alert, &[]),
-
-        // Reversals, and the money of refunds
-        C::PaymentReversed     => (Ledger,  Permanent, Alert,         &[]),
-        C::PaymentInDoubt      => (Ledger,  Permanent, Alert,         &[]),
-        C::RefundMayBeReversal => (Ledger,  Permanent, Alert,         &[]),
-        C::RefundNotReturned   => (Ledger,  Permanent, Alert,         &[]),
-        C::RefundReturnUnknown => (ErpPoll, Permanent, RefundWarning, &[]),
-
-        // The comparison
-        C::SaleMissing            => (Comparison, Accepts, Alert,         &[]),
-        C::ReopenedInErp          => (Comparison, Accepts, Alert,         &[]),
-        C::CancelledAfterShipping => (Comparison, Accepts, Alert,         &[ExplainsDifference]),
-        C::CancelledInErp         => (Comparison, Accepts, Alert,         &[ExplainsDifference]),
-        C::ShipmentMissing        => (Comparison, Accepts, Alert,         &[]),
-        C::DeliveryDiffers        => (Comparison, Accepts, Alert,         &[]),
-        C::ProductDiffers         => (Comparison, Accepts, Alert,         &[]),
-        C::ShortDelivery          => (Comparison, Accepts, FigureWarning, &[]),
-        C::ExcessDelivery         => (Comparison, Accepts, FigureWarning, &[]),
-        C::InvoiceMissing         => (Comparison, Accepts, Alert,         &[]),
-        C::NetSaleDiffers         => (Comparison, Accepts, FigureWarning, &[]),
-        C::TaxDiffers             => (Comparison, Accepts, FigureWarning, &[]),
-        C::PaymentDiffers         => (Comparison, Accepts, FigureWarning, &[]),
-
-        // The rest of the poll of the ERP
-        C::InvoicingIncomplete => (ErpPoll, Permanent, Alert,         &[]),
-        C::InvoiceNotSent      => (ErpPoll, Permanent, Alert,         &[]),
-        C::SettingMissing      => (ErpPoll, Temporary, Alert,         &[QuotesError]),
-        C::PayoutStopped       => (ErpPoll, Permanent, RefundWarning, &[ExplainsDifference]),
-        C::CheckFailing        => (ErpPoll, Temporary, Alert,         &[QuotesError]),
-        C::ParcelNotRecorded   => (ErpPoll, Temporary, Alert,         &[QuotesError]),
-        C::ReportInvalid       => (ErpPoll, Temporary, Alert,         &[QuotesError]),
-        C::ReportOfOtherSale   => (ErpPoll, Temporary, Alert,         &[]),
-
-        // The connection to the ERP
-        C::ErpKeyExpiring => (ErpKey, Temporary, Alert, &[]),
-
-        // The connection to a shop
-        C::ApiKeyNotReceived   => (ShopPoll, Temporary, Alert, &[QuotesError]),
-        C::OrderNotListed      => (ShopPoll, Permanent, Alert, &[QuotesError]),
-        C::CheckoutFieldUnread => (Checkout, Permanent, Alert, &[QuotesError]),
-
-        // Webhooks that weren't stored
-        C::WebhookTooLarge      => (ShopPoll, Temporary, Alert, &[]),
-        C::WebhookFromOtherSite => (ShopPoll, Temporary, Alert, &[]),
-
-        // Stock
-        C::StockUnknown  => (StockSync, Permanent, Alert, &[]),
-        C::StockRejected => (StockSync, Temporary, Alert, &[]),
-
-        // Prices
-        C::PricesWaiting => (StockSync, Temporary, Alert, &[]),
-        C::PricesSkipped => (StockSync, Permanent, Alert, &[]),
-    };
-
-    IssueClass { owner, closing, urgency, flags }
+    /// See [`IssueCode::may_return_money`].
+    MayReturnMoney,
 }
 
 impl IssueCode {
@@ -252,26 +90,26 @@ impl IssueCode {
     /// Whether the inbox raises and ends the issue. Other issues do not depend on a snapshot.
     #[must_use]
     pub fn is_of_inbox(self) -> bool {
-        classify(self).owner == Owner::Inbox
+        self.declaration().owner == Owner::Inbox
     }
 
     /// Whether the issue follows from the order's own ledger, whatever the ERP shows.
     #[must_use]
     pub fn is_of_ledger(self) -> bool {
-        classify(self).owner == Owner::Ledger
+        self.declaration().owner == Owner::Ledger
     }
 
     /// Whether the comparison of ledger and sale raises and ends the issue.
     #[must_use]
     pub fn is_of_comparison(self) -> bool {
-        classify(self).owner == Owner::Comparison
+        self.declaration().owner == Owner::Comparison
     }
 
     /// Whether checking an order against the ERP can raise the issue. A pass over all orders can
     /// raise many such issues at once.
     #[must_use]
     pub fn is_found_by_erp_check(self) -> bool {
-        match classify(self).owner {
+        match self.declaration().owner {
             Owner::Ledger | Owner::Comparison | Owner::ErpPoll => true,
             Owner::Inbox
             | Owner::ErpKey
@@ -287,58 +125,47 @@ impl IssueCode {
     /// operator's decision.
     #[must_use]
     pub fn is_permanent(self) -> bool {
-        classify(self).closing != Closing::Temporary
+        self.declaration().closing != Closing::Temporary
     }
 
     /// Whether closing the issue accepts a difference between the shop and the ERP.
     #[must_use]
     pub fn is_difference(self) -> bool {
-        classify(self).closing == Closing::Accepts
+        self.declaration().closing == Closing::Accepts
     }
 
     /// Whether the issue stands for a payment that the customer has made, and that the ledger
     /// counts only once the issue is closed.
     #[must_use]
     pub fn is_unrecorded_payment(self) -> bool {
-        classify(self).closing == Closing::BooksPayment
+        self.declaration().closing == Closing::BooksPayment
     }
 
     /// Whether the issue stands for a refund that the customer has received, and that the ledger
     /// counts only once the issue is closed.
     #[must_use]
     pub fn is_unrecorded_refund(self) -> bool {
-        classify(self).closing == Closing::BooksRefund
+        self.declaration().closing == Closing::BooksRefund
     }
 
     /// Whether the issue is about getting a shop's refund into the ERP's books. Such an issue
     /// has an alert of its own.
     #[must_use]
     pub fn is_about_refund(self) -> bool {
-        classify(self).urgency == Urgency::RefundWarning
+        self.declaration().urgency == Urgency::RefundWarning
     }
 
     /// Whether the issue's advice can be to give the customer money back.
     #[must_use]
     pub(crate) fn may_return_money(self) -> bool {
-        matches!(
-            self,
-            IssueCode::PaidNotRefunded
-                | IssueCode::PaymentMayBeDuplicate
-                | IssueCode::RefundNotReturned
-                | IssueCode::RefundAwaitingDetails
-                | IssueCode::RefundNotSent
-                | IssueCode::GoodsReturned
-                | IssueCode::CancelledInErp
-                | IssueCode::ShortDelivery
-                | IssueCode::NetSaleDiffers
-        )
+        self.has(Flag::MayReturnMoney)
     }
 
     /// Whether the issue is a difference in a quantity or an amount, and not in the order's status.
     /// Such an issue has an alert of its own.
     #[must_use]
     pub fn is_difference_in_figures(self) -> bool {
-        classify(self).urgency == Urgency::FigureWarning
+        self.declaration().urgency == Urgency::FigureWarning
     }
 
     /// Whether the issue is about one webhook event, and not about the state of its order.
@@ -386,14 +213,8 @@ impl IssueCode {
         self.has(Flag::ExplainsDifference)
     }
 
-    /// Whether the issue's [detail](super::Params::detail) is an error message, which is written
-    /// for an administrator and stays out of the main text.
-    pub(super) fn quotes_error(self) -> bool {
-        self.has(Flag::QuotesError)
-    }
-
     fn has(self, flag: Flag) -> bool {
-        classify(self).flags.contains(&flag)
+        self.declaration().flags.contains(&flag)
     }
 }
 

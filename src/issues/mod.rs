@@ -2,7 +2,7 @@
 //!
 //! The list has two sources. [`dead_letters`] are derived from the state of messages and orders. An
 //! [`Issue`] about a shop or an order is a row of the table `issues`, and [`entries`] reads the open
-//! rows. The table in `class.rs` says how the service treats each [`IssueCode`].
+//! rows. `code.rs` declares each [`IssueCode`], with its class and its text.
 //!
 //! [`health`] reports on the connections.
 
@@ -14,6 +14,7 @@ mod choice;
 mod class;
 mod code;
 pub mod dead_letters;
+mod declaration;
 pub mod entries;
 pub mod health;
 mod issue;

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Issue, IssueCode};
+use super::Issue;
 
 /// A form on an order's page. The names are stored with open issues, so they can never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,27 +34,17 @@ impl Issue {
     /// The forms that this issue's advice names, or else those of every issue with its code.
     #[must_use]
     pub fn offered_forms(&self) -> &[OrderForm] {
-        use IssueCode as C;
-        use OrderForm::{Cancellation, FurtherPayment, ReturnedMoney, Reversal};
-
         if !self.params.forms.is_empty() {
             return &self.params.forms;
         }
 
-        // A failed or stopped order has an amount only if it is paid, and so may be disputed.
+        let declared = self.code.declaration();
         let is_paid = self.params.amount.is_some();
 
-        match self.code {
-            C::PaymentDue => &[FurtherPayment],
-            C::PaymentReversed => &[FurtherPayment, Cancellation],
-            C::PaidNotRefunded => &[ReturnedMoney],
-            C::PaymentInDoubt => &[Reversal],
-            C::PaymentFailed if is_paid => &[Reversal],
-            C::GoodsStopped if is_paid => &[Reversal, Cancellation],
-            C::GoodsStopped | C::OrderDeleted | C::RefundedExceptGiftCard | C::CancelledInErp => {
-                &[Cancellation]
-            }
-            _ => &[],
+        if is_paid && !declared.forms_if_paid.is_empty() {
+            declared.forms_if_paid
+        } else {
+            declared.forms
         }
     }
 }

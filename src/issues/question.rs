@@ -67,19 +67,7 @@ impl IssueCode {
     /// The answers to an issue with this code. There are none unless the issue is a question.
     #[must_use]
     pub fn answers(self) -> &'static [Answer] {
-        use Answer as A;
-
-        match self {
-            IssueCode::RefundReturnUnknown => &[A::Dashboard, A::Bank, A::NotReturned],
-            IssueCode::RefundNotReturned => &[A::Dashboard, A::Bank, A::NeverReturned],
-            IssueCode::RefundMayBeReversal => &[A::SameMoney, A::SeparateMoney],
-            IssueCode::PaymentMayBeDuplicate => &[A::Twice, A::OnlyOnce],
-            IssueCode::RefundedGoodsUnclear => &[A::Shipped, A::Unshipped],
-            IssueCode::RefundMayBeDiscount => &[A::Goods, A::Discount],
-            IssueCode::ReportOfOtherSale => &[A::Adopt],
-            IssueCode::PricesWaiting => &[A::Approve],
-            _ => &[],
-        }
+        self.declaration().answers
     }
 
     /// Whether the issue is a question, which only an answer closes.

@@ -129,7 +129,7 @@ impl StoredIssueView {
 
     /// What the issue is about.
     pub fn topic(&self) -> &'static str {
-        topic(self.open.issue.code)
+        self.open.issue.code.heading()
     }
 
     /// Whether closing it would discard a webhook that is still being retried.
@@ -311,88 +311,5 @@ fn label(OrderChange { field, line, .. }: &OrderChange) -> String {
         name.to_owned()
     } else {
         format!("{name} of {line}")
-    }
-}
-
-/// The heading under which the issues with this code are listed.
-fn topic(code: IssueCode) -> &'static str {
-    use IssueCode as C;
-    match code {
-        C::InternalError | C::ShopKeyRevoked | C::EventUnreadable => {
-            "A message from the shop could not be processed"
-        }
-        C::StaleSnapshot
-        | C::OrderIdReused
-        | C::OrderUnreadable
-        | C::OrderIncomplete
-        | C::ImportRejected => "The shop's order could not be imported",
-        C::UnknownStatus
-        | C::PurchaseDateUnknown
-        | C::PurchaseBackdated
-        | C::DeletedBeforeImport
-        | C::MissingAfterRestore
-        | C::ImportUnconfirmed => "It's unclear whether to import the order",
-        C::OrderChanged | C::ChangeConflict | C::ChangeReverted | C::ChangeRejected => {
-            "A change has not reached the ERP"
-        }
-        C::OrderDeleted
-        | C::OrderReopened
-        | C::ReopenWaiting
-        | C::CancelRejected
-        | C::CancelledAfterShipping
-        | C::CancelledInErp
-        | C::ReopenedInErp => "The shop and the ERP disagree about a cancellation",
-        C::PaymentFailed
-        | C::PaymentAwaitingOrder
-        | C::PaymentAwaitingRefund
-        | C::PaymentMismatch
-        | C::PaymentMayBeDuplicate
-        | C::PaymentDue
-        | C::PaymentReversed
-        | C::PaymentInDoubt
-        | C::PaymentNotSent => "A payment needs attention",
-        C::RefundedGoodsOpen
-        | C::RefundedButShipped
-        | C::RefundedExceptGiftCard
-        | C::RefundAwaitingDetails
-        | C::RefundNotSent
-        | C::RefundsUnreadable
-        | C::RefundsHidden
-        | C::RefundMissing
-        | C::RefundDeleted
-        | C::PayoutStopped
-        | C::RefundMayBeReversal
-        | C::RefundNotReturned
-        | C::RefundReturnUnknown
-        | C::PaidNotRefunded => "A refund needs attention",
-        C::MoneyNotRecorded => "Money that the shop reported isn't recorded",
-        C::SaleMissing | C::NetSaleDiffers | C::TaxDiffers | C::PaymentDiffers => {
-            "The books differ"
-        }
-        C::SettingMissing => "The ERP connection is missing a setting",
-        C::InvoicingIncomplete | C::InvoiceMissing | C::InvoiceNotSent => {
-            "An invoice needs attention"
-        }
-        C::DeliveryDiffers
-        | C::ShipmentMissing
-        | C::ProductDiffers
-        | C::ExcessDelivery
-        | C::ShortDelivery
-        | C::RefundedGoodsUnclear
-        | C::RefundMayBeDiscount
-        | C::GoodsReturned
-        | C::GoodsStopped
-        | C::UnpaidOnHold
-        | C::ParcelNotRecorded => "A delivery needs attention",
-        C::LostInShop => "The shop has lost data",
-        C::ErpKeyExpiring => "The ERP's API key expires soon",
-        C::WebhookTooLarge | C::WebhookFromOtherSite => "A message from the shop wasn't accepted",
-        C::ApiKeyNotReceived | C::OrderNotListed => "The shop's orders cannot be fetched",
-        C::CheckoutFieldUnread | C::AddressIncomplete => "A checkout field isn't reaching the ERP",
-        C::CheckFailing => "The order cannot be checked",
-        C::ReportInvalid | C::ReportOfOtherSale => "The ERP's report cannot be used",
-        C::StockUnknown | C::StockRejected => "Some stock is not synced",
-        C::PricesWaiting => "Prices are waiting for approval",
-        C::PricesSkipped => "Some prices are not synced",
     }
 }
