@@ -110,12 +110,12 @@ fn entries(status: &MigrationStatus) -> Vec<Value> {
         } else {
             "pending"
         };
-        json!({"name": migration.name, "state": state, "compatible": false})
+        json!({"name": migration.name, "state": state})
     });
     let unknown = status
         .unknown
         .iter()
-        .map(|version| json!({"name": version, "state": "unknown", "compatible": false}));
+        .map(|version| json!({"name": version, "state": "unknown"}));
 
     known.chain(unknown).collect()
 }
