@@ -36,6 +36,7 @@ install_tools() {
     cat >"$tools/package.json" <<'PACKAGE'
 {
   "private": true,
+  "engines": { "node": ">=26" },
   "dependencies": {
     "@redocly/cli": "2.98.0",
     "openapi-fetch": "0.17.0",

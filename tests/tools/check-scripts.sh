@@ -24,7 +24,7 @@ install_tools() {
     if [ "$(cat "$tools/stamp" 2>/dev/null)" != "$(cksum <"$0")" ]; then
         python3 -m venv "$tools"
         "$tools/bin/pip" install --quiet --disable-pip-version-check ruff==0.17.8 mypy==2.5.0
-        echo '{ "private": true }' >"$tools/package.json"
+        echo '{ "private": true, "engines": { "node": ">=26" } }' >"$tools/package.json"
         # typescript-eslint supports no TypeScript after version 6.0.
         npm install --prefix "$tools" --no-audit --no-fund --loglevel error \
             eslint@10.17.0 @eslint/js@10.0.1 globals@17.16.0 typescript-eslint@8.80.0 \

@@ -29,7 +29,7 @@ fi
 tools=target/clients
 mkdir -p "$tools"
 cat >"$tools/package.json" <<'PACKAGE'
-{ "private": true, "dependencies": { "typescript": "7.1.2", "@types/node": "26.6.13" } }
+{ "private": true, "engines": { "node": ">=26" }, "dependencies": { "typescript": "7.1.2", "@types/node": "26.6.13" } }
 PACKAGE
 npm install --prefix "$tools" --no-audit --no-fund --silent
 "$tools/node_modules/.bin/tsc" --noEmit --strict --erasableSyntaxOnly --module nodenext --target esnext --lib esnext --types node \

@@ -11,7 +11,7 @@ if [ "$(cat "$home/stamp" 2>/dev/null)" != "$(cksum <"$0")" ]; then
     echo "installing an identity provider below $home, once" >&2
     rm -rf -- "$home"
     mkdir -p "$home"
-    echo '{ "private": true }' >"$home/package.json"
+    echo '{ "private": true, "engines": { "node": ">=26" } }' >"$home/package.json"
     if ! npm install --prefix "$home" --before 2027-01-07 --no-audit --no-fund --no-package-lock \
         --fetch-retry-mintimeout 1000 --fetch-retry-maxtimeout 5000 oidc-provider@9.17.0 >"$home/log" 2>&1; then
         echo "The identity provider could not be installed: $(grep -m 1 'npm error' "$home/log"). All of it: $home/log" >&2

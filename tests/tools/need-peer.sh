@@ -17,7 +17,7 @@ fi
 peer=${CARGO_TARGET_DIR:-target}/tools/peer
 mkdir -p "$peer"
 if [ "$(cat "$peer/stamp" 2>/dev/null)" != "$(cksum <"$0")" ]; then
-    echo '{ "private": true }' >"$peer/package.json"
+    echo '{ "private": true, "engines": { "node": ">=26" } }' >"$peer/package.json"
     npm install --prefix "$peer" --no-audit --no-fund --loglevel error --ignore-scripts \
         fastify@5.12.10 pg@8.23.1 @node-idempotency/core@1.0.11 @node-idempotency/storage-adapter-redis@1.0.2
     cksum <"$0" >"$peer/stamp"

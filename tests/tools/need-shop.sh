@@ -13,7 +13,7 @@ if [ "$(cat "$home/stamp" 2>/dev/null)" != "$(cksum <"$0")" ]; then
     echo "installing a shop below $home, once; it takes about a minute" >&2
     rm -rf -- "$home"
     mkdir -p "$home"
-    echo '{ "private": true }' >"$home/package.json"
+    echo '{ "private": true, "engines": { "node": ">=26" } }' >"$home/package.json"
     # The pauses are short, so that who has no network hears it soon.
     if ! npm install --prefix "$home" --before 2027-01-07 --no-audit --no-fund --no-package-lock \
         --fetch-retry-mintimeout 1000 --fetch-retry-maxtimeout 5000 \
