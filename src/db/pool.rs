@@ -3,29 +3,33 @@
 //! Diesel blocks, so work runs on as many threads as there are connections. A queued request holds
 //! neither a thread nor a connection.
 
-use std::panic::{self, AssertUnwindSafe};
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, mpsc};
+use std::any::Any;
+use std::path::PathBuf;
+use std::sync::{Arc, PoisonError, RwLock, mpsc};
 use std::time::{Duration, Instant};
 
-use futures_util::future::join_all;
-use tokio::sync::{Notify, oneshot, watch};
+use futures_util::future::{BoxFuture, join_all};
+use tokio::sync::{Notify, oneshot};
 use tokio::time::{sleep_until, timeout};
 
-use super::error::one_line;
-use super::pooled::{ConnectionManager, ErrorLogger};
-use super::{Db, DbError, sqlite};
+use super::{Db, DbError};
 use crate::config::DatabaseUrl;
 
+mod disk_space;
+mod generation;
+mod job;
 mod shared_sync;
 mod workers;
 
+use disk_space::DiskSpace;
+use generation::{Commits, Generation};
+use job::Job;
 pub(super) use shared_sync::SharedSync;
-use shared_sync::Work;
-use workers::Workers;
 
-/// The longest pause between two attempts to connect.
-const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
+/// The work of one call of [`Pool::run`]. Its type is erased, and so is that of its [`Output`], or
+/// the whole queue would be compiled again for each of hundreds of callers.
+type Work = Box<dyn FnOnce(&mut Db) -> Result<Output, DbError> + Send>;
+type Output = Box<dyn Any + Send>;
 
 /// A bounded set of connections to one database. Clones share the connections.
 #[derive(Clone)]
@@ -37,10 +41,7 @@ pub struct Pool {
     current: Arc<RwLock<Arc<Generation>>>,
     url: DatabaseUrl,
     timeout: Duration,
-    /// When work last failed because the disk was full. Shared with sibling pools.
-    disk_full_at: Arc<Mutex<Option<Instant>>>,
-    /// Set on the SQLite writer: the WAL for whose checkpoint disk space is reserved.
-    wal: Option<Arc<Path>>,
+    disk_space: DiskSpace,
     /// Shared with sibling pools.
     commits: Arc<Notify>,
     /// On SQLite: what each result waits for. Shared with sibling pools.
@@ -50,19 +51,6 @@ pub struct Pool {
 /// Holds back a pool's work until it's dropped.
 pub(super) struct Pause {
     _resume: Vec<mpsc::Sender<()>>,
-}
-
-/// The connections of a pool and their threads.
-///
-/// A thread that waits for a frozen server cannot be interrupted, and never returns its connection.
-/// Both are therefore replaced together: see [`Pool::reset`].
-struct Generation {
-    number: u64,
-    connections: r2d2::Pool<ConnectionManager>,
-    workers: Workers,
-    /// Whether its connections commit without a sync.
-    leaves_syncs_to_pool: bool,
-    abandoned: watch::Sender<bool>,
 }
 
 /// Connection counts of a pool.
@@ -85,11 +73,10 @@ impl Pool {
         };
 
         Pool {
-            current: Arc::new(RwLock::new(Generation::new(0, url, size, false))),
+            current: Arc::new(RwLock::new(Generation::first(url, size, Commits::Synced))),
             url: url.clone(),
             timeout,
-            disk_full_at: Arc::default(),
-            wal: None,
+            disk_space: DiskSpace::default(),
             commits: Arc::default(),
             sync,
         }
@@ -104,7 +91,11 @@ impl Pool {
     /// Creates another pool on the same database, with `size` connections of its own.
     pub(super) fn sibling(&self, size: u32) -> Pool {
         Pool {
-            current: Arc::new(RwLock::new(Generation::new(0, &self.url, size, false))),
+            current: Arc::new(RwLock::new(Generation::first(
+                &self.url,
+                size,
+                Commits::Synced,
+            ))),
             ..self.clone()
         }
     }
@@ -117,7 +108,11 @@ impl Pool {
             ..self
         };
         let writes = Pool {
-            current: Arc::new(RwLock::new(Generation::new(0, &reads.url, 1, true))),
+            current: Arc::new(RwLock::new(Generation::first(
+                &reads.url,
+                1,
+                Commits::Unsynced,
+            ))),
             ..reads.clone()
         };
         (reads, writes)
@@ -126,7 +121,7 @@ impl Pool {
     /// Rejects work while the disk has no more space than a checkpoint of `wal` needs.
     pub(super) fn reserving_space_for(self, wal: PathBuf) -> Pool {
         Pool {
-            wal: Some(wal.into()),
+            disk_space: self.disk_space.reserving_for(wal),
             ..self
         }
     }
@@ -145,17 +140,38 @@ impl Pool {
     ///   hang forever with everything that it captured.
     /// - [`DbError::NotSynced`] from the first failed sync on.
     /// - [`DbError::Bug`] if `work` panicked, and any error that it returns.
-    pub async fn run<T: Send + 'static>(
+    pub fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Db) -> Result<T, DbError> + Send + 'static,
-    ) -> Result<T, DbError> {
+    ) -> impl Future<Output = Result<T, DbError>> + Send {
+        downcast(self.run_erased(Box::new(|db| Ok(Box::new(work(db)?)))))
+    }
+
+    /// The future is boxed, so that it doesn't become a part of every caller's own.
+    fn run_erased(&self, work: Work) -> BoxFuture<'_, Result<Output, DbError>> {
+        Box::pin(async move {
+            let result = self.queue_and_wait(work).await;
+            if let Err(error) = &result {
+                self.disk_space.note(error);
+            }
+            result
+        })
+    }
+
+    async fn queue_and_wait(&self, work: Work) -> Result<Output, DbError> {
         let deadline = Instant::now() + self.timeout;
         let generation = self.current();
         let mut abandoned = generation.abandoned.subscribe();
 
         let (reply, replied) = oneshot::channel();
-        let job = self.job(&generation, deadline, work, reply);
-        let queued = generation.workers.submit(Box::new(job));
+        let job = Job {
+            generation: Arc::clone(&generation),
+            deadline,
+            disk_space: self.disk_space.clone(),
+            sync: self.sync.clone(),
+            reply,
+        };
+        let queued = generation.workers.submit(Box::new(|| job.run(work)));
         let queued = queued.map_err(|error| DbError::Unreachable(error.to_string()))?;
 
         let has_timed_out = async {
@@ -165,62 +181,12 @@ impl Pool {
             sleep_until(deadline.into()).await;
             queued.withdraw()
         };
-        let result = tokio::select! {
+        tokio::select! {
             biased;
             // A reset drops the queued jobs.
             result = replied => result.unwrap_or(Err(DbError::Busy)),
             true = has_timed_out => Err(DbError::Busy),
             Ok(_) = abandoned.wait_for(|abandoned| *abandoned) => Err(DbError::NoResponse),
-        };
-
-        if result.as_ref().is_err_and(DbError::is_disk_full) {
-            *self
-                .disk_full_at
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
-        }
-        result
-    }
-
-    /// What a thread does for [`Pool::run`].
-    fn job<T: Send + 'static, W: FnOnce(&mut Db) -> Result<T, DbError> + Send + 'static>(
-        &self,
-        generation: &Arc<Generation>,
-        deadline: Instant,
-        work: W,
-        reply: oneshot::Sender<Result<T, DbError>>,
-    ) -> impl FnOnce() + Send + use<T, W> {
-        let generation = Arc::clone(generation);
-        let (wal, sync) = (self.wal.clone(), self.sync.clone());
-
-        move || {
-            let mut done = Work::Synced;
-            let execute = AssertUnwindSafe(|| {
-                if let Some(wal) = wal {
-                    sqlite::require_checkpoint_space(&wal)?;
-                }
-                match &sync {
-                    Some(sync) if generation.leaves_syncs_to_pool => {
-                        generation.execute(deadline, |db| write(db, sync, &mut done, work))
-                    }
-                    _ => generation.execute(deadline, work),
-                }
-            });
-            let result = panic::catch_unwind(execute)
-                .unwrap_or_else(|_| Err(DbError::Bug("database work panicked".to_owned())));
-
-            // A caller that drops the pool next expects its connections to close.
-            drop(generation);
-
-            let Some(sync) = sync else {
-                drop(reply.send(result));
-                return;
-            };
-            let release = move |synced: Result<(), &str>| {
-                let synced = synced.map_err(|error| DbError::NotSynced(error.to_owned()));
-                drop(reply.send(synced.and(result)));
-            };
-            sync.release(done, Box::new(release));
         }
     }
 
@@ -247,11 +213,7 @@ impl Pool {
     /// Whether work on this database has failed on a full disk during the last `within`.
     #[must_use]
     pub fn met_full_disk(&self, within: Duration) -> bool {
-        let failed_at = *self
-            .disk_full_at
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        failed_at.is_some_and(|at| at.elapsed() < within)
+        self.disk_space.was_full(within)
     }
 
     /// The current connection counts.
@@ -270,19 +232,10 @@ impl Pool {
     pub(super) fn reset(&self) {
         let old = {
             let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
-            let new = Generation::new(
-                current.number + 1,
-                &self.url,
-                current.connections.max_size(),
-                current.leaves_syncs_to_pool,
-            );
-            std::mem::replace(&mut *current, new)
+            let next = current.next(&self.url);
+            std::mem::replace(&mut *current, next)
         };
-        old.workers.close();
-        old.abandoned.send_replace(true);
-        // Hung threads keep the old r2d2 pool alive. A checkout closes its idle connections, since
-        // they now fail validation without a round trip.
-        drop(old.connections.try_get());
+        old.abandon();
     }
 
     /// Waits up to `limit` for running work to finish, and holds back new work until the result is
@@ -322,76 +275,12 @@ impl Pool {
     }
 }
 
-/// Runs `work` on the connection that commits without a sync. `done` is up to date even if `work`
-/// panics.
-fn write<T>(
-    db: &mut Db,
-    sync: &SharedSync,
-    done: &mut Work,
-    work: impl FnOnce(&mut Db) -> Result<T, DbError>,
+async fn downcast<T: 'static>(
+    output: BoxFuture<'_, Result<Output, DbError>>,
 ) -> Result<T, DbError> {
-    if let Some(failure) = sync.failure() {
-        return Err(DbError::NotSynced(failure));
-    }
-
-    let changed_rows = |db: &mut Db| match db {
-        Db::Sqlite(conn) => sqlite::changed_rows(conn).ok(),
-        Db::Postgres(_) | Db::Citus(_) => None,
-    };
-
-    sync.begin_write();
-    *done = Work::Unsynced {
-        may_have_written: true,
-    };
-
-    // A replay or an idle poll changes nothing, and needs no sync of its own.
-    let before = changed_rows(db);
-    let result = work(db);
-    *done = Work::Unsynced {
-        may_have_written: before.is_none() || changed_rows(db) != before,
-    };
-    result
-}
-
-impl Generation {
-    fn new(
-        number: u64,
-        url: &DatabaseUrl,
-        size: u32,
-        leaves_syncs_to_pool: bool,
-    ) -> Arc<Generation> {
-        let abandoned = watch::Sender::new(false);
-        let connections = r2d2::Pool::builder()
-            .max_size(size)
-            .min_idle(Some(1))
-            // Checkouts bring their own timeout. r2d2 caps its reconnect backoff at half of this.
-            .connection_timeout(2 * RECONNECT_INTERVAL)
-            .error_handler(Box::new(ErrorLogger))
-            .build_unchecked(ConnectionManager {
-                url: url.clone(),
-                leaves_syncs_to_pool,
-                abandoned: abandoned.subscribe(),
-            });
-        Arc::new(Generation {
-            number,
-            connections,
-            workers: Workers::new(size as usize),
-            leaves_syncs_to_pool,
-            abandoned,
-        })
-    }
-
-    /// Each thread has a connection to itself, so the checkout only waits if one has to be opened.
-    fn execute<T>(
-        &self,
-        deadline: Instant,
-        work: impl FnOnce(&mut Db) -> Result<T, DbError>,
-    ) -> Result<T, DbError> {
-        let mut connection = self
-            .connections
-            .get_timeout(deadline.saturating_duration_since(Instant::now()))
-            .map_err(|error| DbError::Unreachable(one_line(&error.to_string())))?;
-        connection.run(work)
+    match output.await?.downcast() {
+        Ok(value) => Ok(*value),
+        Err(_) => unreachable!("the output is what the work has returned"),
     }
 }
 

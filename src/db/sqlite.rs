@@ -10,7 +10,7 @@ use diesel::prelude::*;
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 use rustix::io::Errno;
 
-use super::{DbError, OpenError};
+use super::OpenError;
 use crate::config::DatabaseUrl;
 
 /// The size in bytes to which SQLite truncates the write-ahead log (WAL) whenever it restarts it.
@@ -198,22 +198,6 @@ pub(super) fn first_denied(path: &Path) -> Option<PathBuf> {
         .into_iter()
         .chain(directory)
         .find(|path| accessat(CWD, path, needed, AtFlags::EACCESS) == Err(Errno::ACCESS))
-}
-
-/// Rejects a write unless the volume has space for it and for a checkpoint, which can grow the
-/// database by the size of the WAL. A WAL that had filled the disk could never be emptied.
-pub(super) fn require_checkpoint_space(wal: &Path) -> Result<(), DbError> {
-    let (Ok(file), Ok(volume)) = (wal.metadata(), rustix::fs::statvfs(wal)) else {
-        return Ok(());
-    };
-    let needed = file.len() + file.len().min(WAL_SIZE_LIMIT / 8);
-    // Some file systems report a size of zero.
-    let is_full = volume.f_blocks > 0 && volume.f_bavail.saturating_mul(volume.f_frsize) < needed;
-    if is_full {
-        Err(DbError::DiskFull)
-    } else {
-        Ok(())
-    }
 }
 
 /// The path of the WAL, which SQLite keeps next to the real file, not next to a symlink.

@@ -49,7 +49,7 @@ struct State {
 
 /// What a piece of work has done.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Work {
+pub(super) enum Done {
     /// It has used a connection that syncs its own commits.
     Synced,
     /// It was announced by [`SharedSync::begin_write`].
@@ -95,11 +95,11 @@ impl SharedSync {
 
     /// Calls `waiter` once everything is on disk that `work`, which has just ended, has written or
     /// may have read.
-    pub(super) fn release(&self, work: Work, waiter: Waiter) {
+    pub(super) fn release(&self, work: Done, waiter: Waiter) {
         let mut state = self.shared.lock();
 
         let mut needs_new_sync = !self.is_serving || !state.next.is_empty();
-        if let Work::Unsynced { may_have_written } = work {
+        if let Done::Unsynced { may_have_written } = work {
             state.writers -= 1;
             needs_new_sync |= may_have_written;
         }
@@ -178,12 +178,12 @@ mod tests {
 
     use super::*;
 
-    const WROTE: Work = Work::Unsynced {
+    const WROTE: Done = Done::Unsynced {
         may_have_written: true,
     };
 
     /// A replay, a conflict or a rollback before the first change.
-    const WROTE_NOTHING: Work = Work::Unsynced {
+    const WROTE_NOTHING: Done = Done::Unsynced {
         may_have_written: false,
     };
 
@@ -215,14 +215,14 @@ mod tests {
             }
         }
 
-        fn run(&self, name: &'static str, work: Work) {
-            if matches!(work, Work::Unsynced { .. }) {
+        fn run(&self, name: &'static str, work: Done) {
+            if matches!(work, Done::Unsynced { .. }) {
                 self.sync.begin_write();
             }
             self.finish(name, work);
         }
 
-        fn finish(&self, name: &'static str, work: Work) {
+        fn finish(&self, name: &'static str, work: Done) {
             let release = self.release.clone();
             let waiter =
                 move |result: Result<(), &str>| release.send((name, result.is_ok())).unwrap();
@@ -247,17 +247,17 @@ mod tests {
         disk.run("first", WROTE);
         disk.begun.recv().unwrap();
         disk.run("its replay", WROTE_NOTHING);
-        disk.run("its read", Work::Synced);
+        disk.run("its read", Done::Synced);
         disk.run("second", WROTE);
         disk.run("third", WROTE);
         disk.run("a conflict", WROTE_NOTHING);
-        disk.run("a later read", Work::Synced);
+        disk.run("a later read", Done::Synced);
 
         disk.end_sync(Ok(()), &["first", "its replay", "its read"]);
         disk.begun.recv().unwrap();
         disk.end_sync(Ok(()), &["second", "third", "a conflict", "a later read"]);
 
-        for work in [WROTE_NOTHING, Work::Synced] {
+        for work in [WROTE_NOTHING, Done::Synced] {
             disk.run("all is on disk", work);
             assert_eq!(disk.released.try_recv(), Ok(("all is on disk", true)));
         }
@@ -267,7 +267,7 @@ mod tests {
     fn a_read_beside_a_writer_waits_for_a_sync_and_not_for_the_writer() {
         let disk = Disk::new(true);
         disk.sync.begin_write();
-        disk.run("read", Work::Synced);
+        disk.run("read", Done::Synced);
         disk.begun.recv().unwrap();
         disk.finish("write", WROTE);
 
@@ -279,9 +279,9 @@ mod tests {
     #[test]
     fn another_process_syncs_after_each_read() {
         let disk = Disk::new(false);
-        disk.run("first", Work::Synced);
+        disk.run("first", Done::Synced);
         disk.begun.recv().unwrap();
-        disk.run("second", Work::Synced);
+        disk.run("second", Done::Synced);
 
         disk.end_sync(Ok(()), &["first"]);
         disk.begun.recv().unwrap();
@@ -296,7 +296,7 @@ mod tests {
         disk.run("second", WROTE);
         disk.end_sync(Err(io::Error::other("I/O error")), &["first", "second"]);
 
-        for work in [WROTE, WROTE_NOTHING, Work::Synced] {
+        for work in [WROTE, WROTE_NOTHING, Done::Synced] {
             disk.run("later", work);
             assert_eq!(disk.released.try_recv(), Ok(("later", false)));
         }
