@@ -28,6 +28,7 @@ impl Db {
                 }
                 Ok((false, began))
             })?;
+            self.checkpoint_if_long()?;
             if !has_more {
                 return Ok(());
             }

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use diesel::result::{DatabaseErrorKind, Error as DieselError};
 
@@ -46,7 +47,8 @@ pub enum DbError {
     /// COMMIT failed without a clear rejection. The transaction may or may not have committed.
     #[error("the outcome of COMMIT is unknown: {0}")]
     CommitUnknown(#[source] DieselError),
-    /// SQLite's write-ahead log could not be synced. The work may or may not survive a restart.
+    /// SQLite could not sync its write-ahead log, or copy it to the database. The work may or may
+    /// not survive a restart.
     #[error("cannot sync the database to disk: {0}")]
     NotSynced(String),
     /// The database stopped responding. The work may still commit.
@@ -88,6 +90,13 @@ impl DbError {
             DbError::Database(error) => DbError::CommitUnknown(error),
             other => other,
         }
+    }
+
+    /// The work has ended, but the disk hasn't completed its sync within `limit`.
+    pub(super) fn sync_overdue(limit: Duration) -> DbError {
+        let message = format!("the disk hasn't completed a sync within {limit:?}");
+        let error = DieselError::DatabaseError(DatabaseErrorKind::Unknown, Box::new(message));
+        DbError::CommitUnknown(error)
     }
 
     /// Whether something went wrong, as opposed to a command that chose to roll back.

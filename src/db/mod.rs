@@ -52,4 +52,4 @@ pub use postgres::Postgres;
 pub use relay_lock::RelayLock;
 pub use tenants::{earliest_sql, tenants_where_any};
 pub use unprepared::Unprepared;
-pub use wal::checkpoint as truncate_wal;
+pub use wal::{TruncateError, truncate as truncate_wal};

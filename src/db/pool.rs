@@ -5,12 +5,12 @@
 
 use std::any::Any;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError, RwLock, mpsc};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock, mpsc};
 use std::time::{Duration, Instant};
 
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{sleep_until, timeout};
+use tokio::time::{sleep, sleep_until, timeout};
 
 use super::{Db, DbError};
 use crate::config::DatabaseUrl;
@@ -25,6 +25,9 @@ use disk_space::DiskSpace;
 use generation::{Commits, Generation};
 use job::Job;
 pub(super) use shared_sync::SharedSync;
+
+/// How long a result waits for SQLite's disk. Clients commonly give up after 30 seconds.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The work of one call of [`Pool::run`]. Its type is erased, and so is that of its [`Output`], or
 /// the whole queue would be compiled again for each of hundreds of callers.
@@ -46,6 +49,7 @@ pub struct Pool {
     commits: Arc<Notify>,
     /// On SQLite: what each result waits for. Shared with sibling pools.
     sync: Option<Arc<SharedSync>>,
+    sync_timeout: Duration,
 }
 
 /// Holds back a pool's work until it's dropped.
@@ -79,6 +83,7 @@ impl Pool {
             disk_space: DiskSpace::default(),
             commits: Arc::default(),
             sync,
+            sync_timeout: SYNC_TIMEOUT,
         }
     }
 
@@ -138,7 +143,8 @@ impl Pool {
     ///   pool timeout. `work` has not run.
     /// - [`DbError::NoResponse`] if the database stopped responding. `work` may still complete, or
     ///   hang forever with everything that it captured.
-    /// - [`DbError::NotSynced`] from the first failed sync on.
+    /// - [`DbError::NotSynced`] from the first failed sync or checkpoint on.
+    /// - [`DbError::CommitUnknown`] if `work` has ended, but its sync takes too long.
     /// - [`DbError::Bug`] if `work` panicked, and any error that it returns.
     pub fn run<T: Send + 'static>(
         &self,
@@ -164,11 +170,13 @@ impl Pool {
         let mut abandoned = generation.abandoned.subscribe();
 
         let (reply, replied) = oneshot::channel();
+        let ended_at = Arc::new(OnceLock::new());
         let job = Job {
             generation: Arc::clone(&generation),
             deadline,
             disk_space: self.disk_space.clone(),
             sync: self.sync.clone(),
+            ended_at: Arc::clone(&ended_at),
             reply,
         };
         let queued = generation.workers.submit(Box::new(|| job.run(work)));
@@ -186,13 +194,35 @@ impl Pool {
             // A reset drops the queued jobs.
             result = replied => result.unwrap_or(Err(DbError::Busy)),
             true = has_timed_out => Err(DbError::Busy),
+            error = self.sync_overdue(&ended_at), if self.sync.is_some() => Err(error),
             Ok(_) = abandoned.wait_for(|abandoned| *abandoned) => Err(DbError::NoResponse),
         }
     }
 
-    /// Why a sync of SQLite's WAL has failed, if one has. All work fails from then on.
+    /// Returns once work that has ended has waited too long for the disk. Waking the caller at that
+    /// end would cost every request a thread switch, so this looks for it now and then.
+    async fn sync_overdue(&self, ended_at: &OnceLock<Instant>) -> DbError {
+        loop {
+            sleep(self.sync_timeout).await;
+
+            if let Some(&ended_at) = ended_at.get() {
+                sleep_until((ended_at + self.sync_timeout).into()).await;
+                return DbError::sync_overdue(self.sync_timeout);
+            }
+        }
+    }
+
+    /// Why a sync or a checkpoint of SQLite's WAL has failed, if one has. All work fails from then
+    /// on.
     pub(super) fn sync_failure(&self) -> Option<String> {
         self.sync.as_ref()?.failure()
+    }
+
+    /// Records the I/O error of a checkpoint that ran outside the pool.
+    pub(super) fn fail_sync(&self, failure: &str) {
+        if let Some(sync) = &self.sync {
+            sync.fail(failure);
+        }
     }
 
     /// Notified when this process has committed a command. The relay waits for it between its polls.
@@ -286,6 +316,8 @@ async fn downcast<T: 'static>(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use diesel::connection::SimpleConnection;
     use futures_util::FutureExt;
     use futures_util::future::poll_immediate;
@@ -452,6 +484,39 @@ mod tests {
         ] {
             assert!(matches!(result, Err(DbError::NotSynced(_))), "{result:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_sync_that_hangs_leaves_the_outcome_unknown_until_the_disk_recovers() {
+        let (_directory, pool) = sqlite_pool(1);
+        let (recover, recovered) = mpsc::channel::<()>();
+        let hanging = Box::new(move || {
+            recovered.recv().unwrap_err();
+            Ok(())
+        });
+        let (_, writes) = pool.serving(SharedSync::new(true, hanging));
+        let insert = |db: &mut Db| {
+            let sql = "CREATE TABLE IF NOT EXISTS numbers (number); INSERT INTO numbers VALUES (1)";
+            Ok(on_db!(db, |conn| conn.batch_execute(sql))?)
+        };
+
+        let impatient = Pool {
+            sync_timeout: Duration::from_millis(10),
+            ..writes.clone()
+        };
+        assert_matches!(impatient.run(insert).await, Err(DbError::CommitUnknown(_)));
+
+        drop(recover);
+        writes.run(insert).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn slow_work_is_not_taken_for_a_sync_that_hangs() {
+        let (_directory, mut pool) = sqlite_pool(1);
+        pool.sync_timeout = Duration::from_millis(1);
+        let (_release, caller) = occupy(&pool).await;
+
+        timeout(50 * pool.sync_timeout, caller).await.unwrap_err();
     }
 
     #[tokio::test]

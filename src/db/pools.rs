@@ -123,8 +123,8 @@ impl Pools {
     ///
     /// Returns only if the SQLite file was deleted or replaced, for example by a volume mounted
     /// over it. The process must then exit: its connections would keep writing to a file that the
-    /// next start does not find. The same goes for a failed sync, after which only a new start can
-    /// find out what is on disk.
+    /// next start does not find. The same goes for a failed sync or checkpoint, after which only a
+    /// new start can find out what is on disk.
     pub async fn watch(&self) -> io::Error {
         let DatabaseUrl::Sqlite(path) = &self.url else {
             let mut pools = vec![&self.writes];

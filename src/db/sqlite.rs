@@ -16,10 +16,6 @@ use crate::config::DatabaseUrl;
 /// The size in bytes to which SQLite truncates the write-ahead log (WAL) whenever it restarts it.
 pub(super) const WAL_SIZE_LIMIT: u64 = 64 * 1024 * 1024;
 
-/// The WAL's length, in pages of 4 KiB, at which a commit copies it to the database. An order writes
-/// about 25 pages, so SQLite's default of 1,000 would sync the database for every fortieth.
-const CHECKPOINT_PAGES: u32 = 4_000;
-
 /// The suffixes of the files that make up a database, the main file first.
 pub(super) const FILE_SUFFIXES: [&str; 3] = ["", "-wal", "-shm"];
 
@@ -37,11 +33,13 @@ pub(super) fn connect(path: &Path) -> ConnectionResult<SqliteConnection> {
     let mut conn = SqliteConnection::establish(path)?;
     // busy_timeout: CLI commands write alongside the serving process.
     // synchronous: an acknowledged order survives a power failure.
+    // fullfsync: on macOS, an ordinary sync leaves the data in the disk's cache.
     // secure_delete: deleted rows may hold personal data.
+    // wal_autocheckpoint: SQLite would discard their errors, so `wal.rs` runs the checkpoints.
     conn.batch_execute(&format!(
         "PRAGMA busy_timeout = 5000; PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; \
-         PRAGMA foreign_keys = ON; PRAGMA secure_delete = ON; PRAGMA journal_size_limit = {WAL_SIZE_LIMIT}; \
-         PRAGMA wal_autocheckpoint = {CHECKPOINT_PAGES}"
+         PRAGMA fullfsync = ON; PRAGMA foreign_keys = ON; PRAGMA secure_delete = ON; \
+         PRAGMA journal_size_limit = {WAL_SIZE_LIMIT}; PRAGMA wal_autocheckpoint = 0"
     ))
     .map_err(ConnectionError::CouldntSetupConfiguration)?;
     Ok(conn)
@@ -262,6 +260,7 @@ impl FileId {
 /// The handle stays open, because Linux reports a failed write only to the handles that were open
 /// by then, even if SQLite's own sync has met the error first.
 pub(super) struct WalFile {
+    database: PathBuf,
     path: PathBuf,
     open: Option<(File, FileId)>,
 }
@@ -269,6 +268,7 @@ pub(super) struct WalFile {
 impl WalFile {
     pub(super) fn of(database: &Path) -> WalFile {
         WalFile {
+            database: database.to_owned(),
             path: wal_path(database),
             open: None,
         }
@@ -291,9 +291,19 @@ impl WalFile {
 
     /// Makes everything durable that any process has committed.
     ///
+    /// After a failure, one connection stays open until the process exits. Otherwise the last one to
+    /// close would copy a WAL with lost pages to the database, and delete it.
+    pub(super) fn sync(&mut self) -> io::Result<()> {
+        let result = self.sync_current_file();
+        if result.is_err() && self.database.exists() {
+            std::mem::forget(connect(&self.database));
+        }
+        result
+    }
+
     /// When the last connection closes, SQLite copies the WAL to the database, syncs that and
     /// deletes the WAL. So the file may be missing, or a new one.
-    pub(super) fn sync(&mut self) -> io::Result<()> {
+    fn sync_current_file(&mut self) -> io::Result<()> {
         if let Some((file, id)) = &self.open {
             file.sync_data()?;
             if FileId::of(&self.path).is_ok_and(|current| current == *id) {

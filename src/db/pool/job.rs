@@ -1,7 +1,7 @@
 //! What a pool's thread does with one piece of work, up to the moment when its result is on disk.
 
 use std::panic::{self, AssertUnwindSafe};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use tokio::sync::oneshot;
@@ -20,6 +20,8 @@ pub(super) struct Job {
     pub disk_space: DiskSpace,
     /// On SQLite: what the result waits for.
     pub sync: Option<Arc<SharedSync>>,
+    /// On SQLite: gets the time from which the result waits only for the disk.
+    pub ended_at: Arc<OnceLock<Instant>>,
     pub reply: oneshot::Sender<Result<Output, DbError>>,
 }
 
@@ -29,6 +31,7 @@ impl Job {
         let mut done = Done::Synced;
         let result = panic::catch_unwind(AssertUnwindSafe(|| self.execute(work, &mut done)))
             .unwrap_or_else(|_| Err(DbError::Bug("database work panicked".to_owned())));
+        self.ended_at.get_or_init(Instant::now);
 
         // A caller that drops the pool next expects its connections to close.
         drop(self.generation);
@@ -47,13 +50,33 @@ impl Job {
 
     fn execute(&self, work: Work, done: &mut Done) -> Result<Output, DbError> {
         self.disk_space.require_reserve()?;
-        let mut connection = self.generation.check_out(self.deadline)?;
+        let Some(sync) = &self.sync else {
+            return self.generation.check_out(self.deadline)?.run(work);
+        };
+        if let Some(failure) = sync.failure() {
+            return Err(DbError::NotSynced(failure));
+        }
 
-        connection.run(|db| match &self.sync {
-            Some(sync) if self.generation.commits == Commits::Unsynced => {
-                write(db, sync, done, work)
+        self.generation.check_out(self.deadline)?.run(|db| {
+            let mut result = match self.generation.commits {
+                Commits::Synced => work(db),
+                Commits::Unsynced => write(db, sync, done, work),
+            };
+            self.ended_at.get_or_init(Instant::now);
+
+            // The serving process has only one connection that writes.
+            let may_have_written = match *done {
+                Done::Synced => !sync.is_serving,
+                Done::Unsynced { may_have_written } => may_have_written,
+            };
+            if may_have_written {
+                result = db.checkpoint_if_long().and(result);
             }
-            _ => work(db),
+
+            if let Err(DbError::NotSynced(failure)) = &result {
+                sync.fail(failure);
+            }
+            result
         })
     }
 }
@@ -61,10 +84,6 @@ impl Job {
 /// Runs `work` on the connection that commits without a sync. `done` is up to date even if `work`
 /// panics.
 fn write(db: &mut Db, sync: &SharedSync, done: &mut Done, work: Work) -> Result<Output, DbError> {
-    if let Some(failure) = sync.failure() {
-        return Err(DbError::NotSynced(failure));
-    }
-
     let changed_rows = |db: &mut Db| match db {
         Db::Sqlite(conn) => sqlite::changed_rows(conn).ok(),
         Db::Postgres(_) | Db::Citus(_) => None,

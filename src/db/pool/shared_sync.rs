@@ -23,7 +23,7 @@ type SyncFn = Box<dyn FnMut() -> io::Result<()> + Send>;
 /// The syncs of one process. Its thread ends when this is dropped.
 pub(in crate::db) struct SharedSync {
     /// Whether this process serves the database, and so knows of every commit that lacks a sync.
-    is_serving: bool,
+    pub(super) is_serving: bool,
     shared: Arc<Shared>,
 }
 
@@ -86,6 +86,12 @@ impl SharedSync {
     /// Why a sync has failed, if one has. No result is released from then on.
     pub(super) fn failure(&self) -> Option<String> {
         self.shared.lock().failure.clone()
+    }
+
+    /// Records an I/O error of a checkpoint, which counts as a failed sync.
+    pub(super) fn fail(&self, failure: &str) {
+        let mut state = self.shared.lock();
+        state.failure.get_or_insert_with(|| failure.to_owned());
     }
 
     /// Announces work that commits without a sync. [`SharedSync::release`] must follow.

@@ -19,7 +19,7 @@ use support::erp::FakeErp;
 use support::http::Caller;
 use support::needs;
 use support::process::{self, Process};
-use support::relay::{SECRET, connect_on};
+use support::relay::{SECRET, connect_on, connect_to_none_on};
 use support::settings::config;
 use support::wait::eventually;
 use support::world::{TENANT, block_on, issue_api_key};
@@ -73,6 +73,12 @@ impl Traced {
         let log = fs::read_to_string(self.directory.path().join("syncs"));
         log.expect("strace has started").matches("= 0").count()
     }
+
+    /// How many syncs have failed.
+    fn failures(&self) -> usize {
+        let log = fs::read_to_string(self.directory.path().join("syncs"));
+        log.expect("strace has started").matches("= -1").count()
+    }
 }
 
 fn database() -> (Database, String) {
@@ -84,6 +90,11 @@ fn database() -> (Database, String) {
 
 fn order(customer: &str) -> Value {
     json!({"customerId": customer, "currency": "EUR", "items": [{"sku": "MUG", "qty": 1}]})
+}
+
+fn wal_size(database: &Database) -> u64 {
+    let wal = format!("{}-wal", database.url().trim_start_matches("sqlite://"));
+    fs::metadata(wal).map_or(0, |wal| wal.len())
 }
 
 async fn until_committed(database: &Database) {
@@ -290,6 +301,86 @@ fn nothing_is_acknowledged_after_a_failed_sync_and_the_process_exits_needs_strac
         "{}",
         server.log()
     );
+    assert_ne!(wal_size(&database), 0, "the exit has emptied the WAL");
+}
+
+/// Fails the sync of a checkpoint, once another program has added `bytes` to the WAL.
+fn prove_that_a_failed_checkpoint_stops_the_service(bytes: u64, next_order: Option<&str>) {
+    let (database, api_key) = database();
+    let traced = Traced::new(&database, "", "error=EIO:when=1");
+    let mut server = Process::serve_with(&traced.program(), database.url(), &[]);
+
+    block_on(async {
+        let shop = Caller::new(server.address(), Some(api_key));
+        let first = order("first");
+        shop.post("/v1/orders", "1", &first).await.expect(201);
+
+        database.execute(&format!(
+            "PRAGMA wal_autocheckpoint = 0; CREATE TABLE large AS SELECT zeroblob({bytes})"
+        ));
+        if let Some(customer) = next_order {
+            let request = shop.request(Method::POST, "/v1/orders");
+            let request = request.header("Idempotency-Key", "2");
+            let response = request.json(&order(customer)).send().await;
+            assert!(!response.is_ok_and(|response| response.status().is_success()));
+        }
+
+        assert!(!server.wait().success());
+        let message = server.exit_message();
+        assert!(message.contains("cannot sync"), "{}", server.log());
+
+        // Neither another checkpoint nor the exit has tried again.
+        assert_eq!((traced.failures(), traced.syncs()), (1, 0));
+        assert!(wal_size(&database) > bytes);
+
+        let server = Process::serve(database.url(), &[]);
+        let shop = shop.at(server.address());
+        let replay = shop.post("/v1/orders", "1", &first).await.expect(201);
+        assert_eq!(replay.header("idempotent-replayed"), Some("true"));
+    });
+}
+
+#[test]
+fn a_failed_checkpoint_after_a_commit_stops_the_service_needs_strace() {
+    prove_that_a_failed_checkpoint_stops_the_service(17 << 20, Some("second"));
+}
+
+#[test]
+fn a_failed_truncation_of_a_large_wal_stops_the_service_needs_strace() {
+    prove_that_a_failed_checkpoint_stops_the_service(65 << 20, None);
+}
+
+#[test]
+fn erase_does_not_repeat_a_failed_checkpoint_needs_strace() {
+    let (database, api_key) = database();
+    connect_to_none_on(&database, TENANT);
+    let server = Process::serve(database.url(), &[]);
+    block_on(async {
+        let shop = Caller::new(server.address(), Some(api_key));
+        let created = shop.post("/v1/orders", "1", &order("anna")).await;
+        created.expect(201);
+    });
+    let failing = Traced::new(&database, "", "error=EIO:when=1");
+
+    let arguments = [
+        "erase",
+        "--tenant",
+        TENANT,
+        "--customer",
+        "anna",
+        "--reason",
+        "asked",
+        "--yes",
+    ];
+    let done = process::run_with(&failing.program(), database.url(), &arguments, &[]);
+
+    let message = String::from_utf8_lossy(&done.stderr);
+    assert!(
+        !done.status.success() && message.contains("cannot sync"),
+        "{message}"
+    );
+    assert_eq!((failing.failures(), failing.syncs()), (1, 0));
+    assert_ne!(wal_size(&database), 0);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use connector::erp::text::customer_name;
 use inbox::erasure::{NotImported, name_of};
 use model::order::Order;
 use order_service::config::Config;
-use order_service::db::{self, Db, DbError};
+use order_service::db::{self, Db, DbError, TruncateError};
 use order_service::id::TenantId;
 use order_service::orders::erase::by_age::{OldOrders, SkipReason, has_goods_to_ship};
 use order_service::orders::erase::{Customer, EraseTarget};
@@ -74,18 +74,19 @@ pub(crate) fn run(config: &Config, args: &Erase) -> Result<(), CliError> {
     }
 
     if !args.dry_run && matches!(db, Db::Sqlite(_)) {
-        truncate_wal(config);
+        truncate_wal(config)?;
     }
     Ok(())
 }
 
 /// SQLite's write-ahead log still has the earlier versions of the erased rows.
-fn truncate_wal(config: &Config) {
+fn truncate_wal(config: &Config) -> Result<(), TruncateError> {
     const ATTEMPTS: usize = 5;
 
     for attempt in 1..=ATTEMPTS {
         match db::truncate_wal(&config.database) {
-            Ok(()) => return,
+            Ok(()) => break,
+            Err(error @ TruncateError::NotSynced(_)) => return Err(error),
             Err(error) if attempt == ATTEMPTS => hint(format!(
                 "warning: the erased data is still in SQLite's write-ahead log, because {error}. \
                  End that program, and then restart the service."
@@ -98,6 +99,7 @@ fn truncate_wal(config: &Config) {
             Err(_) => thread::sleep(Duration::from_millis(500)),
         }
     }
+    Ok(())
 }
 
 /// Erases the orders and prints their number. On a terminal, it first lists them and asks.
