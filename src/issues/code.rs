@@ -8,29 +8,29 @@ use super::{Answer, NextStep, OrderForm};
 
 /// The headings that several codes share.
 mod heading {
-    pub const BOOKS: &str = "The books differ";
-    pub const CANCELLATION: &str = "The shop and the ERP disagree about a cancellation";
-    pub const CHANGE: &str = "A change has not reached the ERP";
-    pub const CHECKOUT_FIELD: &str = "A checkout field isn't reaching the ERP";
-    pub const DELIVERY: &str = "A delivery needs attention";
-    pub const IMPORT_UNCLEAR: &str = "It's unclear whether to import the order";
-    pub const INVOICE: &str = "An invoice needs attention";
-    pub const MESSAGE_NOT_ACCEPTED: &str = "A message from the shop wasn't accepted";
-    pub const MESSAGE_NOT_PROCESSED: &str = "A message from the shop could not be processed";
-    pub const NOT_FETCHED: &str = "The shop's orders cannot be fetched";
-    pub const NOT_IMPORTED: &str = "The shop's order could not be imported";
-    pub const PAYMENT: &str = "A payment needs attention";
-    pub const REFUND: &str = "A refund needs attention";
-    pub const REPORT: &str = "The ERP's report cannot be used";
-    pub const STOCK: &str = "Some stock is not synced";
+    pub(super) const BOOKS: &str = "The books differ";
+    pub(super) const CANCELLATION: &str = "The shop and the ERP disagree about a cancellation";
+    pub(super) const CHANGE: &str = "A change has not reached the ERP";
+    pub(super) const CHECKOUT_FIELD: &str = "A checkout field isn't reaching the ERP";
+    pub(super) const DELIVERY: &str = "A delivery needs attention";
+    pub(super) const IMPORT_UNCLEAR: &str = "It's unclear whether to import the order";
+    pub(super) const INVOICE: &str = "An invoice needs attention";
+    pub(super) const MESSAGE_NOT_ACCEPTED: &str = "A message from the shop wasn't accepted";
+    pub(super) const MESSAGE_NOT_PROCESSED: &str = "A message from the shop could not be processed";
+    pub(super) const NOT_FETCHED: &str = "The shop's orders cannot be fetched";
+    pub(super) const NOT_IMPORTED: &str = "The shop's order could not be imported";
+    pub(super) const PAYMENT: &str = "A payment needs attention";
+    pub(super) const REFUND: &str = "A refund needs attention";
+    pub(super) const REPORT: &str = "The ERP's report cannot be used";
+    pub(super) const STOCK: &str = "Some stock is not synced";
 }
 
 /// The advice that several codes share.
 mod advice {
-    pub const CHANGE_BY_HAND: &str = "Make the change in the ERP by hand, then choose Done.";
-    pub const IMPORT: &str = "If the order should be delivered and isn't in the ERP, choose \
+    pub(super) const CHANGE_BY_HAND: &str = "Make the change in the ERP by hand, then choose Done.";
+    pub(super) const IMPORT: &str = "If the order should be delivered and isn't in the ERP, choose \
                               Import. Otherwise, choose Done.";
-    pub const STILL_WANTED: &str = "Should the order be delivered?";
+    pub(super) const STILL_WANTED: &str = "Should the order be delivered?";
 }
 
 issue_codes! {

@@ -17,7 +17,7 @@ pub(super) struct DiskSpace {
 }
 
 impl DiskSpace {
-    pub fn reserving_for(self, wal: PathBuf) -> DiskSpace {
+    pub(super) fn reserving_for(self, wal: PathBuf) -> DiskSpace {
         DiskSpace {
             wal: Some(wal.into()),
             ..self
@@ -26,7 +26,7 @@ impl DiskSpace {
 
     /// Rejects a write unless the volume has space for it and for a checkpoint, which can grow the
     /// database by the size of the WAL. A WAL that had filled the disk could never be emptied.
-    pub fn require_reserve(&self) -> Result<(), DbError> {
+    pub(super) fn require_reserve(&self) -> Result<(), DbError> {
         let Some(wal) = self.wal.as_deref() else {
             return Ok(());
         };
@@ -45,14 +45,14 @@ impl DiskSpace {
     }
 
     /// Remembers the time if `error` means that the disk is full.
-    pub fn note(&self, error: &DbError) {
+    pub(super) fn note(&self, error: &DbError) {
         if error.is_disk_full() {
             *self.full_at() = Some(Instant::now());
         }
     }
 
     /// Whether work has failed on a full disk during the last `within`.
-    pub fn was_full(&self, within: Duration) -> bool {
+    pub(super) fn was_full(&self, within: Duration) -> bool {
         self.full_at().is_some_and(|at| at.elapsed() < within)
     }
 

@@ -37,12 +37,12 @@ pub(super) enum Commits {
 }
 
 impl Generation {
-    pub fn first(url: &DatabaseUrl, size: u32, commits: Commits) -> Arc<Generation> {
+    pub(super) fn first(url: &DatabaseUrl, size: u32, commits: Commits) -> Arc<Generation> {
         Generation::new(0, url, size, commits)
     }
 
     /// The generation that replaces this one.
-    pub fn next(&self, url: &DatabaseUrl) -> Arc<Generation> {
+    pub(super) fn next(&self, url: &DatabaseUrl) -> Arc<Generation> {
         let size = self.connections.max_size();
         Generation::new(self.number + 1, url, size, self.commits)
     }
@@ -70,7 +70,7 @@ impl Generation {
     }
 
     /// Each thread has a connection to itself, so this only waits if one has to be opened.
-    pub fn check_out(
+    pub(super) fn check_out(
         &self,
         deadline: Instant,
     ) -> Result<PooledConnection<ConnectionManager>, DbError> {
@@ -80,7 +80,7 @@ impl Generation {
     }
 
     /// Fails every waiting caller, and closes the connections that don't hang.
-    pub fn abandon(&self) {
+    pub(super) fn abandon(&self) {
         self.workers.close();
         self.abandoned.send_replace(true);
 

@@ -27,7 +27,7 @@ pub(super) struct Job {
 
 impl Job {
     /// Runs `work`, and replies now or after the next sync. This never panics.
-    pub fn run(self, work: Work) {
+    pub(super) fn run(self, work: Work) {
         let mut done = Done::Synced;
         let result = panic::catch_unwind(AssertUnwindSafe(|| self.execute(work, &mut done)))
             .unwrap_or_else(|_| Err(DbError::Bug("database work panicked".to_owned())));
