@@ -1,9 +1,10 @@
 //! Selects the old, finished orders whose personal data can be erased in bulk.
 
-use chrono::{Days, NaiveDate, NaiveTime};
+use chrono::{Days, NaiveDate};
 use diesel::prelude::*;
 
 use super::{EraseError, PendingWork, pending_work};
+use crate::connections::time_zone::{self, Tz};
 use crate::db::schema::orders;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::{OrderId, TenantId};
@@ -20,8 +21,10 @@ pub(super) const MIN_AGE_DAYS: u64 = 30;
 pub struct OldOrders<'a> {
     /// The tenant that owns the orders.
     pub tenant_id: &'a TenantId,
-    /// Orders count if they were last changed before this day, in UTC.
+    /// Orders count if they were last changed before this day.
     pub before: NaiveDate,
+    /// The tenant's time zone, in which that day begins.
+    pub zone: Tz,
     /// The channel whose orders count. `None` means every channel.
     pub channel: Option<&'a str>,
     /// Whether to erase orders with goods to ship or money owed, too.
@@ -48,7 +51,7 @@ impl OldOrders<'_> {
     /// # Errors
     /// [`EraseError::TooRecent`], by the database's clock, or [`EraseError::UnknownChannel`].
     pub fn ids(&self, db: &mut Db) -> Result<Vec<OrderId>, EraseError> {
-        let latest = db.now()?.date() - Days::new(MIN_AGE_DAYS);
+        let latest = time_zone::day(self.zone, db.now()?) - Days::new(MIN_AGE_DAYS);
         if self.before > latest {
             return Err(EraseError::TooRecent(latest));
         }
@@ -114,7 +117,7 @@ impl OldOrders<'_> {
     }
 
     fn cutoff(&self) -> Timestamp {
-        self.before.and_time(NaiveTime::MIN)
+        time_zone::start_of(self.zone, self.before)
     }
 }
 

@@ -10,6 +10,7 @@ use connector::erp::text::customer_name;
 use inbox::erasure::{NotImported, name_of};
 use model::order::Order;
 use order_service::config::Config;
+use order_service::connections::time_zone;
 use order_service::db::{self, Db, DbError, TruncateError};
 use order_service::id::TenantId;
 use order_service::orders::erase::by_age::{OldOrders, SkipReason, has_goods_to_ship};
@@ -58,8 +59,9 @@ struct Selection {
     /// Erase all of a customer's orders. Give the shop's customerId or an email address.
     #[arg(long, value_parser = typed::trimmed)]
     customer: Option<String>,
-    /// Erase finished orders that last changed before this date (UTC), such as 2026-01-01. The date
-    /// must be at least 30 days ago. You can safely interrupt and rerun the command.
+    /// Erase finished orders that last changed before this date in the tenant's time zone, such as
+    /// 2026-01-01. The date must be at least 30 days ago. You can safely interrupt and rerun the
+    /// command.
     #[arg(long, value_name = "DATE", value_parser = typed::day)]
     before: Option<NaiveDate>,
 }
@@ -168,6 +170,7 @@ fn erase_old_orders(db: &mut Db, args: &Erase, before: NaiveDate) -> Result<(), 
     let selection = OldOrders {
         tenant_id: &args.tenant,
         before,
+        zone: time_zone::of_tenant(db, &args.tenant)?,
         channel: args.channel.as_deref(),
         include_unfinished: args.include_unfinished,
     };

@@ -4,10 +4,11 @@ use std::io::{self, Write, stderr, stdout};
 use std::process::ExitCode;
 
 use books::reconcile::{Event, Finding, Reconciler, Summary};
-use chrono::{DateTime, NaiveTime};
+use chrono::{DateTime, NaiveDate};
 use clap::Args;
 use order_service::config::Config;
 use order_service::connections::connection::{self, Destination};
+use order_service::connections::time_zone;
 use order_service::db::{Pools, Timestamp};
 use order_service::id::TenantId;
 use webhook::sandbox;
@@ -24,13 +25,20 @@ pub(crate) struct Reconcile {
     /// The tenant.
     #[arg(long)]
     tenant: TenantId,
-    /// Compare orders created since this date (UTC) or time: 2026-11-01 or 2026-11-01T08:00:00Z.
-    #[arg(long, value_parser = timestamp)]
-    since: Timestamp,
+    /// Compare orders created since this date in the tenant's time zone, or since this time:
+    /// 2026-11-01 or 2026-11-01T08:00:00Z.
+    #[arg(long, value_parser = since)]
+    since: Since,
     /// Resend any orders, payments and refunds that the ERP has lost. For a lost order, run the
     /// command again after the order has arrived to resend its payments and refunds.
     #[arg(long)]
     fix: bool,
+}
+
+#[derive(Clone, Copy)]
+enum Since {
+    Day(NaiveDate),
+    Time(Timestamp),
 }
 
 /// Exits with 0 if both sides are equal, 1 if they differ, and 2 if the comparison is incomplete.
@@ -57,6 +65,10 @@ fn compare(config: &Config, args: &Reconcile) -> Result<Summary, CliError> {
     }
 
     let found = connection::find(&mut db, &args.tenant, Destination::Erp)?;
+    let since = match args.since {
+        Since::Day(day) => time_zone::start_of(time_zone::of_tenant(&mut db, &args.tenant)?, day),
+        Since::Time(time) => time,
+    };
     drop(db);
     let found = found.ok_or_else(|| {
         format!(
@@ -76,7 +88,7 @@ fn compare(config: &Config, args: &Reconcile) -> Result<Summary, CliError> {
 
     let progress = progress_bar();
     let mut written = Ok(());
-    let run = reconciler.run(args.since, args.fix, |event| match event {
+    let run = reconciler.run(since, args.fix, |event| match event {
         Event::Orders(count) => progress.set_length(count.unsigned_abs()),
         Event::Compared(count) => progress.inc(count),
         Event::Found(finding) => {
@@ -133,13 +145,13 @@ fn write_summary(summary: &Summary) -> io::Result<()> {
     Ok(())
 }
 
-fn timestamp(text: &str) -> Result<Timestamp, String> {
+fn since(text: &str) -> Result<Since, String> {
     if let Ok(day) = typed::day(text) {
-        return Ok(day.and_time(NaiveTime::MIN));
+        return Ok(Since::Day(day));
     }
     let timestamp =
         DateTime::parse_from_rfc3339(text.trim()).map(|timestamp| timestamp.naive_utc());
-    timestamp.map_err(|_| {
+    timestamp.map(Since::Time).map_err(|_| {
         "expected a date such as 2026-11-01, or a time such as 2026-11-01T08:00:00Z".to_owned()
     })
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use chrono::{Days, NaiveDate};
 use insta::assert_snapshot;
+use order_service::connections::time_zone::Tz;
 use order_service::db::Db;
 use order_service::orders::erase::by_age::{OldOrders, SkipReason};
 use order_service_server::erasure::ErasureByAge;
@@ -35,6 +36,7 @@ fn find(db: &mut Db, include_unfinished: bool) -> ErasureByAge<'static> {
     let selection = OldOrders {
         tenant_id: TENANT,
         before: BEFORE.parse().expect("a date"),
+        zone: Tz::UTC,
         channel: None,
         include_unfinished,
     };
