@@ -154,6 +154,7 @@ diesel::table! {
         created_at -> Timestamp,
         placed_at -> Nullable<Timestamp>,
         to_ship_since -> Nullable<Timestamp>,
+        is_completed_in_shop -> Bool,
     }
 }
 
@@ -461,6 +462,8 @@ diesel::table! {
         removed_at -> Nullable<Timestamp>,
         refunds_compared_until -> Nullable<Text>,
         has_shipped_on_hold -> Bool,
+        first_day_zone -> Text,
+        accepted_senders -> Text,
     }
 }
 
@@ -476,6 +479,7 @@ diesel::table! {
         due_at -> Nullable<Timestamp>,
         forget_at -> Nullable<Timestamp>,
         body -> Text,
+        sender -> Nullable<Text>,
     }
 }
 
@@ -494,6 +498,7 @@ diesel::table! {
         holds_stock -> Bool,
         erased_at -> Nullable<Timestamp>,
         status -> Nullable<Text>,
+        has_only_deposit -> Bool,
     }
 }
 
