@@ -9,7 +9,7 @@ use model::json::{self, Json};
 use regex::Regex;
 
 use super::Settings;
-use super::read::{list, text};
+use super::read::{list, plain, text};
 use super::street::{self, Role};
 
 /// The keys of company numbers in plugins and checkout fields, after [`bare`].
@@ -177,10 +177,10 @@ pub(super) fn note(order: &Json, settings: &Settings) -> Option<String> {
     let mut lines = Vec::new();
 
     if !settings.note_fields.is_empty() {
-        let fields = fields(order);
+        let fields = stated_fields(order);
         for key in &settings.note_fields {
             let listed = fields.iter().filter(|field| field.is_under(key));
-            lines.extend(listed.map(|field| format!("{}: {}", label(&field.key), field.value)));
+            lines.extend(listed.filter_map(Field::line_of_note));
         }
     }
     lines.extend(text(order, "customer_note").map(String::from));
@@ -194,7 +194,7 @@ fn label(key: &str) -> String {
     name.replace(['_', '-', '.'], " ").trim().to_owned()
 }
 
-/// One filled value of the checkout.
+/// One value of the checkout.
 struct Field {
     /// Its key in `meta_data`. In a record, the names that lead to the value follow, each after a
     /// full stop: `_carrier_options.locker.id`.
@@ -209,11 +209,39 @@ impl Field {
         let rest = self.key.strip_prefix(key);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
     }
+
+    /// Its label and its value. The values of a list are separated by commas.
+    fn line_of_note(&self) -> Option<String> {
+        let value = match json::parse(self.value.as_bytes()) {
+            Ok(list @ Json::Array(_)) => values_in(&list).join(", "),
+            _ => self.value.clone(),
+        };
+        (!value.is_empty()).then(|| format!("{}: {value}", label(&self.key)))
+    }
 }
 
-/// The filled values of the order and of its shipping lines, sorted by key. The sequence of
-/// `meta_data` must not matter, because it differs between a webhook and the API.
+/// The texts and numbers in a list, at any depth.
+fn values_in(value: &Json) -> Vec<String> {
+    match value {
+        Json::Array(elements) => elements.iter().flat_map(values_in).collect(),
+        Json::Object(fields) => fields.iter().flat_map(|(_, one)| values_in(one)).collect(),
+        Json::Text(text) if text.trim().is_empty() => Vec::new(),
+        Json::Text(text) => vec![plain(text.trim()).into_owned()],
+        Json::Null => Vec::new(),
+        other => vec![other.to_string()],
+    }
+}
+
+/// The [stated fields](stated_fields), without those that only say that an option wasn't chosen.
 fn fields(order: &Json) -> Vec<Field> {
+    let mut fields = stated_fields(order);
+    fields.retain(|field| !["0", "no", "false"].contains(&field.value.as_str()));
+    fields
+}
+
+/// The values of the order and of its shipping lines, sorted by key. The sequence of `meta_data`
+/// must not matter, because it differs between a webhook and the API.
+fn stated_fields(order: &Json) -> Vec<Field> {
     let shipping_lines = list(order, "shipping_lines").into_iter();
     let holders = [(order, false)]
         .into_iter()
@@ -269,7 +297,7 @@ fn collect_values(
         return;
     };
     let value = value.trim();
-    if !["", "0", "no", "false", "null"].contains(&value) {
+    if !["", "null"].contains(&value) {
         found.push((key.to_owned(), value.to_owned()));
     }
 }
@@ -520,6 +548,27 @@ mod tests {
             unread(&order, &named),
             [] as [connector::shop::UnreadField; 0]
         );
+    }
+
+    #[test]
+    fn a_note_has_every_answer_in_plain_words() {
+        let settings = Settings::parse(r#"{"noteFields":["_field"]}"#).unwrap();
+
+        for (value, expected) in [
+            (json!("0"), Some("field: 0")),
+            (json!(0), Some("field: 0")),
+            (json!("no"), Some("field: no")),
+            (json!(["card", "", "A &amp; B"]), Some("field: card, A & B")),
+            (json!(r#"["card",2]"#), Some("field: card, 2")),
+            (json!([{"day": "Monday"}]), Some("field: Monday")),
+            (json!("[urgent] ring"), Some("field: [urgent] ring")),
+            (json!(""), None),
+            (json!(false), None),
+            (json!([""]), None),
+        ] {
+            let found = note(&order_with(&json!({"_field": value})), &settings);
+            assert_eq!(found.as_deref(), expected, "{value}");
+        }
     }
 
     #[test]

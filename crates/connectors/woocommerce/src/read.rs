@@ -31,7 +31,7 @@ pub(super) fn text<'a>(of: &'a Json, name: &str) -> Option<Cow<'a, str>> {
 }
 
 /// A text without its markup: `Salt & Pepper` for `Salt &amp; <b>Pepper</b>`.
-fn plain(text: &str) -> Cow<'_, str> {
+pub(super) fn plain(text: &str) -> Cow<'_, str> {
     static TAG: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r"</?[A-Za-z][^<>]*>").expect("the pattern is valid"));
     if !text.contains(['<', '&']) {

@@ -166,10 +166,15 @@ impl InboxPlanner<'_> {
             .as_deref()
             .unwrap_or_default();
 
-        let only_adds_fields = our_note.ends_with(customers_note)
-            && our_note
-                .lines()
-                .all(|line| shop_note.lines().any(|other| other == line));
+        // Our note may have a field's list as JSON, where the shop's has its values.
+        let is_in_shops_note = |line: &str| {
+            shop_note.lines().any(|other| match line.split_once(": [") {
+                Some((label, _)) => other.starts_with(label),
+                None => other == line,
+            })
+        };
+        let only_adds_fields =
+            our_note.ends_with(customers_note) && our_note.lines().all(is_in_shops_note);
         let is_new = baseline.is_some_and(|baseline| baseline.note != shop_order.note);
 
         is_new || !only_adds_fields
