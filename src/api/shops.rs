@@ -16,9 +16,9 @@ use crate::connections::connection::outcome::shortened;
 use crate::connections::connectors;
 use crate::connections::shop::events::{Event, Source};
 use crate::connections::shop::{self, Shop};
-use crate::db::{Db, DbError, LOCK_WAIT};
+use crate::db::{Db, DbError, LOCK_WAIT, Timestamp};
 use crate::id::ClientId;
-use crate::issues::{Issue, IssueCode, of_shop};
+use crate::issues::{Issue, IssueCode, of_shop, other_site};
 use crate::problem::{Code, Problem};
 
 mod signed_body;
@@ -107,7 +107,7 @@ async fn store_event(
                 header: &header,
                 body: &[],
             };
-            if is_from_the_shop(request, state, &shop, connector, &webhook).await? {
+            if is_from_the_shop(request, state, &shop, connector, &webhook, None).await? {
                 report_too_large(state, &shop, order_id)
                     .await
                     .map_err(|error| problem_of(request, &error))?;
@@ -143,29 +143,18 @@ async fn store_event(
             return Err(problem.into());
         }
     }
-    if !is_from_the_shop(request, state, &shop, connector, &webhook).await? {
-        return Ok(accept(state, shop).await);
-    }
 
     let text = storable(&body, state.config.max_body);
     let topic = shortened(&connector.topic(&webhook));
+    let received = Received { topic, text };
+    if !is_from_the_shop(request, state, &shop, connector, &webhook, Some(&received)).await? {
+        return Ok(accept(state, shop).await);
+    }
+
     let of_shop = shop.clone();
     let stored = state.service.write(&shop.tenant_id, move |db| {
-        let event = Event::new(
-            &of_shop.tenant_id,
-            &of_shop.channel,
-            Source::Webhook,
-            db.now()?,
-        );
-        shop::store_event(
-            db,
-            &Event {
-                external_order_id: connector.order_id(&text),
-                topic,
-                body: text,
-                ..event
-            },
-        )
+        let event = received.into_event(&of_shop, connector, db.now()?);
+        shop::store_event(db, &event)
     });
     if !stored.await.map_err(|error| problem_of(request, &error))? {
         return Err(no_such_shop().into());
@@ -173,36 +162,57 @@ async fn store_event(
     Ok(accept(state, shop).await)
 }
 
-/// Whether a signed webhook comes from the shop's own address. Any other sender may be a staging
-/// copy, or the real shop under a second name. Its payload is ignored, so the shop is polled
-/// instead, or else gets an issue.
+/// What is stored of a signed webhook.
+#[derive(Clone)]
+struct Received {
+    topic: String,
+    text: String,
+}
+
+impl Received {
+    fn into_event(self, shop: &Shop, connector: &dyn ShopConnector, now: Timestamp) -> Event {
+        Event {
+            external_order_id: connector.order_id(&self.text),
+            topic: self.topic,
+            body: self.text,
+            ..Event::new(&shop.tenant_id, &shop.channel, Source::Webhook, now)
+        }
+    }
+}
+
+/// Whether a signed webhook comes from one of the shop's addresses. Any other sender may be a
+/// staging copy, or the real shop under a second name. The shop is then polled instead. If it has
+/// no API, what was `received` is kept, and an operator is asked.
 async fn is_from_the_shop(
     request: &HttpRequest,
     state: &AppState,
     shop: &Shop,
-    connector: &dyn ShopConnector,
+    connector: &'static dyn ShopConnector,
     webhook: &Webhook<'_>,
+    received: Option<&Received>,
 ) -> Result<bool, ApiError> {
-    let url = shop.url.as_deref();
-    let Some(sender) = url.and_then(|url| connector.foreign_sender(webhook, url)) else {
+    let Some(sender) = connector.sender(webhook).map(|sender| shortened(&sender)) else {
         return Ok(true);
     };
-    let sender = shortened(&sender);
-    log::warn!(tenant = shop.tenant_id.as_str(), shop = shop.channel.as_str(), sender:% = sender; "ignored a webhook from another site");
+    if shop.accepts(connector, &sender) {
+        return Ok(true);
+    }
 
     if shop.has_api() {
+        log::warn!(tenant = shop.tenant_id.as_str(), shop = shop.channel.as_str(), sender:% = sender; "ignored a webhook from another site");
         state.missed.add_when_healthy(&shop.path);
         return Ok(false);
     }
 
-    let issue = Issue::new(IssueCode::WebhookFromOtherSite)
-        .subject(&sender)
-        .value(&sender);
-    let of_shop = shop.clone();
-    let raise = move |db: &mut Db| of_shop::add_once(db, &of_shop, &issue);
-    let raised = state.service.write(&shop.tenant_id, raise).await;
-    raised.map_err(|error| problem_of(request, &error))?;
-    Ok(false)
+    let (of_shop, received) = (shop.clone(), received.cloned());
+    let admitted = state.service.write(&shop.tenant_id, move |db| {
+        let now = db.now()?;
+        let event = received.map(|received| received.into_event(&of_shop, connector, now));
+        other_site::admit(db, &of_shop, connector, &sender, event.as_ref())
+    });
+    Ok(admitted
+        .await
+        .map_err(|error| problem_of(request, &error))?)
 }
 
 /// Raises an issue in place of an event that is too large to store, and has the shop polled for it.

@@ -139,7 +139,7 @@ fn reject_if_shop_is_removed(
     resolution: IssueResolution,
 ) -> Result<(), CommandError> {
     let code = open.issue.code;
-    let is_repeated = code.is_of_inbox()
+    let is_repeated = (code.is_of_inbox() || code.allows_import())
         && matches!(resolution, IssueResolution::Retry | IssueResolution::Import);
     // Closing this issue records nothing. It leaves the payment to the inbox.
     let releases_payment = code == IssueCode::PaymentAwaitingRefund;

@@ -7,6 +7,7 @@ use diesel::prelude::*;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
+use super::time_zone::Tz;
 use crate::config::Secrets;
 use crate::db::schema::shops;
 use crate::db::{Db, DbError, LOCK_WAIT, Timestamp};
@@ -17,6 +18,7 @@ use crate::{on_db, text_enum};
 pub mod events;
 mod missed;
 pub mod removal;
+pub mod senders;
 pub mod snapshots;
 pub mod stock_syncs;
 
@@ -88,6 +90,10 @@ pub struct Shop {
     pub refunds_compared_until: Option<String>,
     /// Whether it was connected to a version that shipped unpaid orders while they were on hold.
     pub has_shipped_on_hold: bool,
+    /// The name of the [zone of its first day](Shop::zone_of_first_day).
+    pub first_day_zone: String,
+    /// The addresses besides `url` whose webhooks are applied, one on each line. See [`senders`].
+    pub accepted_senders: String,
 }
 
 text_enum! {
@@ -111,6 +117,13 @@ impl Shop {
     #[must_use]
     pub fn has_api(&self) -> bool {
         self.url.is_some() && self.api_key_name.is_some()
+    }
+
+    /// The time zone in which its import start date begins: the tenant's, as it was when that date
+    /// was chosen. A later change of the zone thus neither imports nor skips an order.
+    #[must_use]
+    pub fn zone_of_first_day(&self) -> Tz {
+        self.first_day_zone.parse().unwrap_or(Tz::UTC)
     }
 
     /// The name of the variable that [`Shop::webhook_secret`] needs.
@@ -257,6 +270,8 @@ pub fn new(
         removed_at: None,
         refunds_compared_until: None,
         has_shipped_on_hold: false,
+        first_day_zone: Tz::UTC.name().to_owned(),
+        accepted_senders: String::new(),
     })
 }
 
@@ -314,18 +329,25 @@ pub fn find_including_removed(
         .optional())?)
 }
 
+/// Like [`find`], and locks the shop until the transaction ends.
+pub(crate) fn lock(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    channel: &str,
+) -> Result<Option<Shop>, DbError> {
+    // A row that was [replaced](replace) during the wait for its lock is found by a second query.
+    let shop = match removal::lock(db, tenant_id, channel)? {
+        Some(shop) => Some(shop),
+        None => removal::lock(db, tenant_id, channel)?,
+    };
+    Ok(shop.filter(|shop| shop.removed_at.is_none()))
+}
+
 /// Stores an event that comes from a shop, in a transaction of its own. Returns `false` if the shop
 /// has been removed meanwhile, because nothing would ever process the event.
 pub fn store_event(db: &mut Db, event: &events::Event) -> Result<bool, DbError> {
     db.transaction(LOCK_WAIT, |db| {
-        let (tenant_id, channel) = (&event.tenant_id, &event.channel);
-
-        // A row that was [replaced](replace) during the wait for its lock is found by a second query.
-        let shop = match removal::lock(db, tenant_id, channel)? {
-            Some(shop) => Some(shop),
-            None => removal::lock(db, tenant_id, channel)?,
-        };
-        if shop.is_none_or(|shop| shop.removed_at.is_some()) {
+        if lock(db, &event.tenant_id, &event.channel)?.is_none() {
             return Ok(false);
         }
 

@@ -156,11 +156,14 @@ issue_codes! {
         owner: Owner::Inbox,
         closing: Closing::Temporary,
         urgency: Urgency::Alert,
-        heading: heading::IMPORT_UNCLEAR,
+        heading: "An order has an unknown status",
         problem: "The order wasn't imported, because the service doesn't recognise its status \
                   '{value}'.",
-        advice: "If the customer completed the purchase, choose Import. Otherwise, choose Done.",
-        hint: "To always import this status, add it to 'bought' with 'shop change --setting'",
+        advice: "If its goods should ship now, choose Import. If they never should, choose Done. \
+                 Otherwise, the order is imported once it has a status such as Processing.",
+        hint: "If this status always means that goods may ship, add it to 'bought' with 'shop \
+               change --setting'",
+        detail: Detail::BeginsWithProblem,
         flags: &[Flag::BlocksImport, Flag::StockInDoubt, Flag::AllowsImport],
     }
 
@@ -465,6 +468,19 @@ issue_codes! {
         detail: Detail::Error,
         next_step: Some(NextStep::InErp),
         flags: &[Flag::ExplainsDifference],
+    }
+
+    /// An order was cancelled or refunded while only its deposit was paid.
+    DepositNotRecorded = "deposit_not_recorded" {
+        owner: Owner::Inbox,
+        closing: Closing::Permanent,
+        urgency: Urgency::Alert,
+        heading: heading::PAYMENT,
+        problem: "The order was {value} after the customer had paid a deposit, which the ERP \
+                  doesn't have.",
+        advice: "Look up the deposit in the shop, and refund whatever you owe the customer. Book \
+                 the deposit and any refund of it in the ERP by hand, then choose Done.",
+        next_step: Some(NextStep::InShop),
     }
 
     /// A refund waits until the shop returns its lines.
@@ -1046,10 +1062,12 @@ issue_codes! {
         closing: Closing::Temporary,
         urgency: Urgency::Alert,
         heading: heading::MESSAGE_NOT_ACCEPTED,
-        problem: "The service is ignoring orders from {value}, which isn't the shop's address.",
-        advice: "If that's a test copy of the shop, choose Done. If it's the real shop, ask your \
-                 administrator to correct the address, then save its recent orders again.",
-        hint: "If the shop has moved, run 'shop set' with its new --url",
+        problem: "Orders from {value} are waiting, because that isn't the shop's address.",
+        advice: "If that's a test copy of the shop, choose Done, which discards them. If it's the \
+                 real shop, choose Import, which accepts them and all later orders from there.",
+        hint: "'shop show' lists the accepted addresses. To accept only one, run 'shop set' with \
+               that --url",
+        flags: &[Flag::AllowsImport],
     }
 
     /// The shop crashes on an order in its list of changes, or that order is too large to read.

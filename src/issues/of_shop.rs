@@ -2,7 +2,7 @@
 
 use diesel::prelude::*;
 
-use super::stored::{IssueRow, delete, insert, is_open, issues_in};
+use super::stored::{IssueRow, delete, insert, is_open, issues_in, to_json};
 use super::{Issue, IssueCode, IssueState};
 use crate::connections::shop::Shop;
 use crate::db::schema::issues;
@@ -70,6 +70,20 @@ pub fn add_once(db: &mut Db, shop: &Shop, issue: &Issue) -> Result<(), DbError> 
     add(db, shop, issue)
 }
 
+/// Like [`add`], but if the shop has the issue, only its parameters are replaced.
+pub(super) fn add_or_update(db: &mut Db, shop: &Shop, issue: &Issue) -> Result<(), DbError> {
+    let stored = rows_with(db, shop, issue.code)?;
+    let Some(row) = stored.iter().find(|row| row.is(issue)) else {
+        return add(db, shop, issue);
+    };
+
+    let row = issues::table.find((&row.tenant_id, &row.issue_id));
+    on_db!(db, |conn| diesel::update(row)
+        .set(issues::params.eq(to_json(&issue.params)))
+        .execute(conn))?;
+    Ok(())
+}
+
 /// Like [`is_closed`], but the issue may also be stored with one of the shop's orders.
 pub fn is_closed_anywhere(db: &mut Db, shop: &Shop, issue: &Issue) -> Result<bool, DbError> {
     Ok(state_anywhere(db, shop, issue)? == Some(IssueState::Closed))
@@ -93,6 +107,25 @@ pub fn end(db: &mut Db, shop: &Shop, issue: &Issue) -> Result<(), DbError> {
             delete(db, &row)?;
         }
     }
+    Ok(())
+}
+
+/// Deletes the open issues with this code, of the shop or of its orders, whose subject isn't one of
+/// `subjects`.
+pub fn end_except(
+    db: &mut Db,
+    shop: &Shop,
+    code: IssueCode,
+    subjects: &[String],
+) -> Result<(), DbError> {
+    let rows = issues::table
+        .filter(issues::tenant_id.eq(&shop.tenant_id))
+        .filter(is_open())
+        .filter(issues::channel.eq(&shop.channel))
+        .filter(issues::code.eq(code))
+        .filter(issues::subject.ne_all(subjects));
+
+    on_db!(db, |conn| diesel::delete(rows).execute(conn))?;
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use diesel::prelude::*;
 
 use super::rechecks::evaluate_again;
 use super::stored::{is_open, open_rows_of_order, rows_of_order, to_json};
-use super::{Answer, Issue, IssueCode, IssueState, Params, StoredIssue};
+use super::{Answer, Issue, IssueCode, IssueState, Params, StoredIssue, other_site};
 use crate::access::audit_log::{self, Decision};
 use crate::connections::shop::events::{self, Source};
 use crate::connections::shop::{OrderKey, snapshots};
@@ -76,12 +76,20 @@ pub fn resolve(
     }
 
     let key = open.order_key(tenant_id);
+    let is_of_other_site = open.issue.code == IssueCode::WebhookFromOtherSite;
+    if is_of_other_site && resolution == IssueResolution::Close {
+        other_site::dismiss(db, tenant_id, &open.channel, &open.issue)?;
+    }
+
     match (resolution, &key) {
         (IssueResolution::Retry, Some(key)) => evaluate_again(db, key, Source::Recheck)?,
         (IssueResolution::Import, Some(key)) => evaluate_again(db, key, Source::Import)?,
         // Staff may have mended the cause in the ERP, which changes none of the sales.
         (IssueResolution::Retry, None) if open.issue.code == IssueCode::SettingMissing => {
             order_check::make_waiting_due(db, tenant_id)?;
+        }
+        (IssueResolution::Import, None) if is_of_other_site => {
+            return other_site::accept(db, tenant_id, &open.channel, &open.issue);
         }
         (IssueResolution::Retry | IssueResolution::Import, None) => {}
         (IssueResolution::Close | IssueResolution::Accept | IssueResolution::Answer(_), _) => {

@@ -75,7 +75,9 @@ fn delivery(sent: &[u8]) {
     order_service_server::connectors::register();
     for connector in connectors::shops() {
         let _ = connector.authenticate(&webhook, Some("tajne & <heslo>"));
-        let _ = connector.foreign_sender(&webhook, "https://shop.example");
+        if let Some(sender) = connector.sender(&webhook) {
+            connector.is_another_site(&sender, "https://shop.example");
+        }
         let Ok(snapshot) = connector.snapshot(&payload, "shop", "{}") else {
             continue;
         };

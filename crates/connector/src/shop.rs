@@ -47,12 +47,18 @@ pub trait ShopConnector: Send + Sync {
     /// Makes a request a signed [`Authentication::Ping`], which tests a webhook URL and its secret.
     fn signed_ping(&self, request: Request, secret: &str) -> Request;
 
-    /// Validates a shop's settings, a JSON object, and returns its `since`: the first day (UTC)
-    /// whose orders are imported.
+    /// Validates a shop's settings, a JSON object, and returns its `since`: the first day whose
+    /// orders are imported.
     ///
     /// # Errors
     /// A message that names the invalid setting.
     fn first_day(&self, settings: &str) -> Result<Option<NaiveDate>, String>;
+
+    /// Spells the identifiers in settings that a person has typed as the shop does.
+    ///
+    /// # Errors
+    /// A message that names a value which can't be an identifier.
+    fn tidy_settings(&self, typed: &str) -> Result<String, String>;
 
     /// Why valid settings can never have the effect that was meant, if that is so.
     fn why_unworkable(&self, settings: &str) -> Option<&'static str>;
@@ -68,9 +74,12 @@ pub trait ShopConnector: Send + Sync {
         secret: &str,
     ) -> Option<Box<dyn SignatureCheck>>;
 
-    /// Returns the sender of a webhook if it is not the shop at `shop_url`. A staging copy of a
+    /// The address of the site that has sent a webhook, if the webhook states one.
+    fn sender(&self, webhook: &Webhook<'_>) -> Option<String>;
+
+    /// Whether a [sender](ShopConnector::sender) is not the shop at `shop_url`. A staging copy of a
     /// shop keeps the webhooks and their secret, and would otherwise cancel real orders.
-    fn foreign_sender(&self, webhook: &Webhook<'_>, shop_url: &str) -> Option<String>;
+    fn is_another_site(&self, sender: &str, shop_url: &str) -> bool;
 
     /// The topic of a webhook, in the platform's terms.
     fn topic(&self, webhook: &Webhook<'_>) -> String;

@@ -27,6 +27,8 @@ text_enum! {
         Recheck = "recheck",
         /// An operator confirmed that the order was purchased. Usually no body.
         Import = "import",
+        /// Another site sent it, so it is [kept](super::senders) without being processed.
+        OtherSite = "other_site",
     }
 }
 

@@ -35,6 +35,8 @@ pub struct ShopOrder {
     pub status: Option<String>,
     /// Whether the shop has deducted its goods, although it does not count as a purchase yet.
     pub holds_stock: bool,
+    /// Whether the shop's date of payment is only that of a deposit.
+    pub has_only_deposit: bool,
     /// When the order was erased, after an operator had closed the issue that kept it from being
     /// imported. It is then never imported. An imported order has this date in its own row.
     pub erased_at: Option<Timestamp>,

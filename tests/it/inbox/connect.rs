@@ -231,7 +231,7 @@ async fn connect_creates_and_repairs_only_our_webhooks(world: World) {
     let day = Regex::new(r"\d{4}-\d\d-\d\d").unwrap();
     assert_snapshot!(masked(day.replace(&said, "[day]")), @"
     shop 'woocommerce/sk' is registered, and polled for orders
-    all orders that were placed since [day], 00:00 UTC, are imported
+    all orders that were placed since [day], 00:00 Europe/Vienna, are imported
     webhook order.created: kept
     webhook order.updated: created
     webhook order.deleted: created

@@ -1,11 +1,14 @@
 //! On hold means that the goods wait, and connecting a shop ships nothing a second time.
 
 use insta::assert_snapshot;
+use order_service::connections::connection::{Connection, Destination};
 use order_service::issues::IssueResolution;
 use serde_json::{Value, json};
 use support::db_test;
+use support::erp::FakeErp;
+use support::relay::{self, ManualRelay};
 use support::woocommerce::{Woo, inbox, work};
-use support::world::World;
+use support::world::{TENANT, World};
 
 use super::issues::send;
 use super::out_of_order::at;
@@ -18,7 +21,7 @@ fn unpaid(hour: u8, method: &str, status: &str) -> Value {
 }
 
 /// Why the goods of the only order don't ship.
-fn stop(world: &World) -> &'static str {
+pub(super) fn stop(world: &World) -> &'static str {
     match (
         world.count("orders WHERE held"),
         world.count("orders WHERE on_hold"),
@@ -30,6 +33,34 @@ fn stop(world: &World) -> &'static str {
         (0, 0, _) => "ships",
         _ => "waits and is held",
     }
+}
+
+/// The type of each message to the ERP that lets goods ship, oldest first.
+fn releases(world: &World) -> Vec<String> {
+    let query =
+        r#"SELECT kind FROM outbox WHERE payload LIKE '%"mayShip":true%' ORDER BY position"#;
+    let kind = |row: Value| row["kind"].as_str().expect("a kind").to_owned();
+    world.rows(query).into_iter().map(kind).collect()
+}
+
+/// Connects a shop, and a webhook ERP that accepts these optional messages.
+fn with_erp(world: &World, accepts: &str) -> (Woo, FakeErp) {
+    let (shop, erp) = (Woo::connect(world), FakeErp::start());
+    let connection = Connection {
+        options: json!({"unknownOutcome": "resend", "accepts": accepts}).to_string(),
+        ..relay::remote(TENANT, Destination::Erp, "webhook", &erp.url())
+    };
+    relay::set(world, &connection);
+    (shop, erp)
+}
+
+/// Exports a paid order, and cancels it in the shop and in the ERP.
+async fn export_and_cancel(world: &World, shop: &Woo) {
+    for (hour, status) in [(7, "processing"), (8, "cancelled")] {
+        send(world, shop, &at(hour, status, true)).await;
+        ManualRelay::new(world, &[]).drain(world).await;
+    }
+    assert_eq!(world.count("orders WHERE status = 'cancelled'"), 1);
 }
 
 /// Imports an unpaid order in this status as version 1.0 did, which let it ship.
@@ -46,7 +77,7 @@ async fn imported_by_1_0(world: &World, status: &str) -> Woo {
 async fn a_transfer_waits_without_an_issue_until_it_is_paid(world: World) {
     let shop = Woo::connect(&world);
 
-    for (hour, status) in (7..).zip(["on-hold", "failed", "pending", "chasing", "on-hold"]) {
+    for (hour, status) in (7..).zip(["on-hold", "failed", "pending", "on-hold"]) {
         let mut order = unpaid(hour, "bacs", status);
         order["customer_note"] = format!("An edit at {hour}").into();
         send(&world, &shop, &order).await;
@@ -247,4 +278,109 @@ async fn an_order_that_was_completed_before_the_connection_needs_confirmation(wo
         .execute("UPDATE shops SET created_at = '2026-12-18 10:00:00'");
     place(4, Some("2026-12-17T09:00:00")).await;
     assert_eq!((world.count("orders"), codes(&world).len()), (3, 0));
+}
+
+#[db_test(either)]
+async fn a_paid_order_on_hold_is_held_from_its_first_message(world: World) {
+    let (shop, _erp) = with_erp(&world, "all");
+
+    send(&world, &shop, &at(7, "on-hold", true)).await;
+    assert_eq!((stop(&world), releases(&world).len()), ("held", 0));
+    assert_eq!(world.count("payments"), 1);
+    assert!(has_only(&world, "goods_stopped"));
+
+    send(&world, &shop, &at(8, "processing", true)).await;
+    assert_eq!(releases(&world), ["order.released"]);
+    assert_eq!(codes(&world).len(), 0);
+}
+
+#[db_test(either)]
+async fn a_paid_order_on_hold_is_kept_from_an_erp_that_cannot_hold_it(world: World) {
+    let shop = Woo::connect(&world);
+
+    send(&world, &shop, &at(7, "on-hold", true)).await;
+    assert_eq!(stop(&world), "not imported");
+    assert_snapshot!(text(&world), @"The order wasn't imported, because it's paid but on hold in the shop, and this kind of ERP can't hold goods. It's imported as soon as you resume it there. To ship it while it's on hold, choose Import.");
+
+    send(&world, &shop, &at(8, "processing", true)).await;
+    assert_eq!((stop(&world), codes(&world).len()), ("ships", 0));
+    assert_eq!(world.count("payments"), 1);
+}
+
+#[db_test(either)]
+async fn a_reopening_carries_its_hold(world: World) {
+    let (shop, _erp) = with_erp(&world, "all");
+    export_and_cancel(&world, &shop).await;
+    let before = releases(&world).len();
+
+    send(&world, &shop, &at(9, "on-hold", true)).await;
+    assert_eq!(world.count("outbox WHERE kind = 'order.reopened'"), 1);
+    assert_eq!((stop(&world), releases(&world).len()), ("held", before));
+
+    send(&world, &shop, &at(10, "processing", true)).await;
+    assert_eq!(releases(&world)[before..], ["order.released"]);
+}
+
+#[db_test(either)]
+async fn a_reopening_waits_if_the_erp_cannot_hold_it(world: World) {
+    let (shop, _erp) = with_erp(&world, "order.reopened");
+    export_and_cancel(&world, &shop).await;
+    let before = releases(&world).len();
+
+    send(&world, &shop, &at(9, "on-hold", true)).await;
+    assert_eq!(world.count("orders WHERE status = 'cancelled'"), 1);
+    assert_eq!(codes(&world), ["paid_not_refunded", "reopen_waiting"]);
+
+    send(&world, &shop, &at(10, "processing", true)).await;
+    assert_eq!(releases(&world)[before..], ["order.reopened"]);
+    assert_eq!(codes(&world).len(), 0);
+}
+
+#[db_test(either)]
+async fn an_unknown_status_that_keeps_goods_waiting_is_an_issue(world: World) {
+    let shop = Woo::connect(&world);
+    send(&world, &shop, &unpaid(7, "bacs", "on-hold")).await;
+
+    send(&world, &shop, &unpaid(8, "bacs", "chasing")).await;
+    assert_eq!(stop(&world), "waits");
+    assert_snapshot!(text(&world), @"The goods are still waiting for payment, because the service doesn't recognise the order's status 'chasing'. The shop reports no payment. If the customer has paid, set the order to Processing in the shop. If the goods should keep waiting, choose Done. If this status always means that goods may ship, add it to 'bought' with 'shop change --setting'.");
+
+    close_all(&world);
+    send(&world, &shop, &unpaid(9, "bacs", "chasing")).await;
+    assert_eq!(codes(&world).len(), 0);
+    send(&world, &shop, &unpaid(10, "bacs", "packing")).await;
+    assert!(has_only(&world, "unknown_status"));
+
+    for (hour, status) in [(11, "processing"), (12, "packing")] {
+        send(&world, &shop, &at(hour, status, true)).await;
+        assert_eq!((stop(&world), codes(&world).len()), ("ships", 0));
+    }
+}
+
+#[db_test(either)]
+async fn an_imported_pre_order_waits_for_its_release(world: World) {
+    let shop = Woo::with_settings(&world, r#"{"shipUnpaid":["cheque"]}"#);
+    send(&world, &shop, &unpaid(7, "cheque", "pre-ordered")).await;
+    assert!(has_only(&world, "unknown_status"));
+
+    resolve(&world, "TRUE", IssueResolution::Import);
+    work(&world, &inbox(&world, &[])).await;
+    assert_eq!((stop(&world), codes(&world).len()), ("waits", 0));
+
+    send(&world, &shop, &unpaid(8, "cheque", "processing")).await;
+    assert_eq!((stop(&world), codes(&world).len()), ("ships", 0));
+}
+
+#[db_test(either)]
+async fn a_pre_order_waits_even_if_it_counts_as_a_purchase(world: World) {
+    let shop = Woo::with_settings(&world, r#"{"bought":["pre-ordered","processing"]}"#);
+    relay::connect_sandbox(&world, TENANT);
+
+    send(&world, &shop, &unpaid(7, "stripe", "pre-ordered")).await;
+    assert_eq!(stop(&world), "waits");
+    send(&world, &shop, &at(8, "pre-ordered", true)).await;
+    assert_eq!((stop(&world), releases(&world).len()), ("held", 0));
+
+    send(&world, &shop, &at(9, "processing", true)).await;
+    assert_eq!(stop(&world), "ships");
 }

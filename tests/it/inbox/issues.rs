@@ -131,9 +131,9 @@ async fn a_huge_order_is_one_short_entry(world: World) {
         .collect();
     details.sort_unstable();
     assert_snapshot!(details.join("\n"), @"
-    The order wasn't imported, because the service doesn't recognise its status 'odd'. If the customer completed the purchase, choose Import. Otherwise, choose Done. To always import this status, add it to 'bought' with 'shop change --setting'.
-    The shop sent a message that can't be read as an order. Ask your administrator to check the shop's webhooks. The order has more than 2000 entries in 'fee_lines'. Enter it by hand.
+    The order wasn't imported, because the service doesn't recognise its status 'odd'. If its goods should ship now, choose Import. If they never should, choose Done. Otherwise, the order is imported once it has a status such as Processing. If this status always means that goods may ship, add it to 'bought' with 'shop change --setting'.
     The shop sent a message that can't be read as an order. Ask your administrator to check the shop's webhooks. The shop sent an error instead of an order: It has no id. Either the order was deleted before it was sent, or the user who created the webhook no longer exists: then save the webhook again.
+    The shop sent a message that can't be read as an order. The order wasn't imported. If it's to be delivered, enter it in the ERP by hand, then choose Done. The order has more than 2000 entries in 'fee_lines'.
     ");
 }
 

@@ -324,5 +324,5 @@ async fn shop_settings_control_the_mapping(world: World) {
     work(&world, &inbox(&world, &[])).await;
     assert_eq!(orders(&world).len(), 1);
     assert_eq!(codes(&world).len(), 1);
-    assert_snapshot!(text(&world), @"The order wasn't imported, because the service doesn't recognise its status 'processing'. If the customer completed the purchase, choose Import. Otherwise, choose Done. To always import this status, add it to 'bought' with 'shop change --setting'.");
+    assert_snapshot!(text(&world), @"The order wasn't imported, because the service doesn't recognise its status 'processing'. If its goods should ship now, choose Import. If they never should, choose Done. Otherwise, the order is imported once it has a status such as Processing. If this status always means that goods may ship, add it to 'bought' with 'shop change --setting'.");
 }

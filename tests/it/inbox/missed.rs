@@ -6,7 +6,7 @@ use order_service::connections::shop::events::{Event, Source};
 use serde_json::{Value, json};
 use support::db_test;
 use support::scripted::Scripted;
-use support::woocommerce::{CHANNEL, Capture, Woo, inbox, work};
+use support::woocommerce::{CHANNEL, Capture, Woo};
 use support::world::{TENANT, World};
 
 use super::poll::{Api, connect, order, poll};
@@ -156,34 +156,15 @@ async fn an_oversized_webhook_is_an_issue_if_it_is_signed_until_a_poll_finds_its
 }
 
 #[db_test]
-async fn a_shop_without_an_api_key_ignores_its_copy_and_says_so(world: World) {
-    let shop = Woo::set_by_cli(&world, &["--url", "https://shop.example"], &[]);
-    let send_from = async |source: &str, status: &str| {
-        let mut sent = order(1, "2026-12-17T07:00:00");
-        sent["status"] = json!(status);
-        let mut webhook = Capture::signed("order.updated", &sent);
-        webhook
-            .headers
-            .push(("X-WC-Webhook-Source".to_owned(), source.to_owned()));
-        shop.try_send(&webhook).await.expect(200);
-        work(&world, &inbox(&world, &[])).await;
-    };
-
-    send_from("http://www.shop.example/", "processing").await;
+async fn an_imported_order_that_becomes_too_large_is_not_to_be_entered_again(world: World) {
+    let api = Scripted::<Api>::start();
+    connect(&world, &api);
+    api.with(|api| api.orders = vec![order(1, "2026-12-17T06:00:00")]);
     poll(&world).await;
-    assert_eq!(
-        (
-            world.count("shops WHERE poll_error IS NULL"),
-            codes(&world).len()
-        ),
-        (1, 0)
-    );
 
-    for _ in 0..2 {
-        send_from("https://shop.example/qa/", "cancelled").await;
-    }
-    assert_eq!(world.count("orders WHERE status = 'accepted'"), 1);
-    assert!(has_only(&world, "webhook_from_other_site"));
+    api.with(|api| api.orders = vec![with_upload(1, 1 << 20)]);
+    poll(&world).await;
+    assert_snapshot!(text(&world), @"The shop sent a message that can't be read as an order. This order was already imported, so don't enter it in the ERP again. Look for its latest change in the shop, make that change in the ERP by hand, then choose Done. The order is larger than one megabyte.");
 }
 
 #[db_test]

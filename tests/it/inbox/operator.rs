@@ -82,7 +82,7 @@ async fn an_order_with_a_custom_status_can_be_imported_by_an_operator(world: Wor
     order["status"] = json!("gift-wrapped");
     shop.send_order(&order).await;
     work(&world, &inbox).await;
-    assert_snapshot!(text(&world), @"The order wasn't imported, because the service doesn't recognise its status 'gift-wrapped'. If the customer completed the purchase, choose Import. Otherwise, choose Done. To always import this status, add it to 'bought' with 'shop change --setting'.");
+    assert_snapshot!(text(&world), @"The order wasn't imported, because the service doesn't recognise its status 'gift-wrapped'. If its goods should ship now, choose Import. If they never should, choose Done. Otherwise, the order is imported once it has a status such as Processing. If this status always means that goods may ship, add it to 'bought' with 'shop change --setting'.");
     let desk = world.caller(TENANT, "anna", DESK);
     let page = desk.get("/v1/issues").await.expect(200).json();
     let path = format!(

@@ -63,7 +63,7 @@ fn closed_issues(database: &Database) -> Vec<Value> {
 }
 
 /// Every order, payment, refund and message, with an id that changes when it does.
-fn effects(database: &Database) -> Vec<Value> {
+pub(super) fn effects(database: &Database) -> Vec<Value> {
     database.rows(
         "SELECT id, coalesce(external_order_id, '') || ' ' || what AS effect FROM ( \
             SELECT tenant_id, order_id, order_id || version AS id, status AS what FROM orders \
@@ -75,7 +75,7 @@ fn effects(database: &Database) -> Vec<Value> {
 }
 
 /// Describes the effects that are new or changed, sorted. Asserts that none is gone.
-fn effects_since(database: &Database, before: &[Value]) -> Vec<String> {
+pub(super) fn effects_since(database: &Database, before: &[Value]) -> Vec<String> {
     let after = effects(database);
     for old in before {
         assert!(
@@ -115,7 +115,7 @@ fn webhooks(recording: &Value) -> Vec<(&str, &str, Value)> {
         .collect()
 }
 
-async fn resend(service: &Process, (path, topic, order): &(&str, &str, Value)) {
+pub(super) async fn resend(service: &Process, (path, topic, order): &(&str, &str, Value)) {
     send(Capture::signed(topic, order).request(&Caller::new(service.address(), None), path))
         .await
         .expect(200);

@@ -97,11 +97,10 @@ async fn shop_set_clears_errors_of_old_settings(world: World) {
         1,
         "no poll would find it again"
     );
-    Woo::set_by_cli(
-        &world,
-        &["--url", "https://shop.example", "--api-key-env", KEY.0],
-        &[KEY],
-    );
+    let api = Scripted::<Api>::start();
+    let url = format!("http://{}", api.address());
+    let options = ["--url", &url, "--allow-private", "--api-key-env", KEY.0];
+    Woo::set_by_cli(&world, &options, &[KEY]);
     assert_eq!(world.count("shops WHERE webhook_error IS NULL"), 1);
 }
 

@@ -214,6 +214,14 @@ impl Woo {
         }
     }
 
+    /// The stored shop whose webhook has this path.
+    pub fn of(world: &World, path: &str) -> Self {
+        Self {
+            service: world.anonymous(),
+            path: path.to_owned(),
+        }
+    }
+
     /// A shop whose webhook has this path, on a service that runs apart from the test's world.
     pub fn at(service: SocketAddr, path: &str) -> Self {
         Self {

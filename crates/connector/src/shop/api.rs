@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use chrono::NaiveDate;
 use model::money::Currency;
 use model::time::Timestamp;
 use rust_decimal::Decimal;
@@ -75,8 +74,8 @@ pub trait ShopApi: Send + Sync {
     async fn activate_webhook(&self, id: &str, target: Option<WebhookTarget<'_>>)
     -> ShopResult<()>;
 
-    /// The numbers of the orders created on `day` or later, oldest first.
-    async fn order_numbers(&self, day: NaiveDate) -> ShopResult<Vec<String>>;
+    /// The numbers of the orders created after `start`, oldest first.
+    async fn order_numbers(&self, start: Timestamp) -> ShopResult<Vec<String>>;
 
     /// All products and variations. One that the shop fails to return keeps no other from being
     /// listed.

@@ -55,6 +55,8 @@ pub struct Snapshot {
     pub on_hold: bool,
     /// Whether the shop's settings let the order ship in that status for as long as it is unpaid.
     pub ships_unpaid: bool,
+    /// Whether its status says that only a deposit is paid, although `total` is the whole price.
+    pub awaits_balance: bool,
     /// Whether the shop has deducted the goods from its stock.
     pub stock_deducted: bool,
     /// A value that differs between two orders with the same id.
@@ -101,6 +103,7 @@ impl Default for Snapshot {
             completed_at: None,
             on_hold: false,
             ships_unpaid: false,
+            awaits_balance: false,
             stock_deducted: false,
             identity: None,
             created_at: None,

@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 
-use chrono::{NaiveDate, TimeDelta, TimeZone, Timelike};
+use chrono::{TimeDelta, TimeZone, Timelike};
 use chrono_tz::{TZ_VARIANTS, Tz};
 use connector::http::{Response, html_title};
 use connector::shop::WebhookStatus;
@@ -103,13 +103,12 @@ pub fn one(order_id: &str) -> String {
     format!("{ORDERS}/{order_id}")
 }
 
-/// The list of the orders created on `day` or later, oldest first.
+/// The list of the orders created after `start`, oldest first.
 #[must_use]
-pub fn from_day(day: NaiveDate) -> String {
+pub fn created_after(start: Timestamp) -> String {
+    let start = start.format("%Y-%m-%dT%H:%M:%S");
     let fields = "id,number,status,currency,total,date_created_gmt";
-    format!(
-        "{ORDERS}?orderby=date&order=asc&after={day}T00:00:00&dates_are_gmt=true&_fields={fields}"
-    )
+    format!("{ORDERS}?orderby=date&order=asc&after={start}&dates_are_gmt=true&_fields={fields}")
 }
 
 /// The path of an order's notes.

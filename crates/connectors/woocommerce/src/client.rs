@@ -1,10 +1,9 @@
 //! The client of a shop's REST API, with error messages that tell an operator what to do.
 
 use async_trait::async_trait;
-use chrono::NaiveDate;
 use connector::Failure;
 use connector::erp::time_zone::Tz;
-use connector::http::{Client, Peer, Response, retry_after};
+use connector::http::{Client, Peer, Request, Response, retry_after};
 use connector::price_sync::{PriceBasis, PriceSettings, Repriced, TaxRates};
 use connector::shop::{
     ApiAccess, ChangedOrders, OrderStage, ShopApi, ShopError, ShopErrorKind, ShopRefund,
@@ -130,6 +129,26 @@ impl RestClient {
         parse(&response.body).ok_or_else(|| unexpected_body(&response))
     }
 
+    /// Requests the shop's time zone, without the key. Outside WooCommerce's routes, WordPress may
+    /// take the key for a user's password, and reject it.
+    async fn get_zone<T>(&self, parse: impl FnOnce(&str) -> Option<T>) -> ShopResult<T> {
+        let send = async {
+            let url = self.client.check(&format!("{}{}", self.home, api::ZONE))?;
+            let request = Request::new("GET", url).max_response(MAX_RESPONSE);
+            self.client.send(request).await
+        };
+        let response = send.await.map_err(|failure| transport_error(&failure))?;
+
+        // The usual explanations of a status are about the key.
+        if response.status != 200 {
+            return Err(ShopError {
+                kind: ShopErrorKind::BadResponse,
+                message: format!("/wp-json/ responds with the status {}", response.status),
+            });
+        }
+        parse(&response.body).ok_or_else(|| unexpected_body(&response))
+    }
+
     /// Sends a POST once, and returns its successful response.
     async fn post(&self, path: &str, json: String) -> Result<Response, ShopError> {
         let response = self.send(path, Some(json)).await?;
@@ -180,7 +199,7 @@ impl ShopApi for RestClient {
         }
         Ok(api::safe_cursor(
             wanted,
-            self.get(api::ZONE, api::zone).await.ok().as_ref(),
+            self.get_zone(api::zone).await.ok().as_ref(),
         ))
     }
 
@@ -316,12 +335,12 @@ impl ShopApi for RestClient {
             .map(drop)
     }
 
-    async fn order_numbers(&self, day: NaiveDate) -> ShopResult<Vec<String>> {
+    async fn order_numbers(&self, start: Timestamp) -> ShopResult<Vec<String>> {
         let mut numbers = Vec::new();
         for page in 1..=MAX_PAGES {
             let found = self
                 .page_of_orders(
-                    &api::from_day(day),
+                    &api::created_after(start),
                     LARGEST_PAGE,
                     page as usize,
                     api::numbers,
@@ -400,7 +419,7 @@ impl ShopApi for RestClient {
     }
 
     async fn time_zone(&self) -> ShopResult<Option<Tz>> {
-        Ok(self.get(api::ZONE, api::zone_name).await?.parse().ok())
+        Ok(self.get_zone(api::zone_name).await?.parse().ok())
     }
 
     async fn set_regular_prices(

@@ -79,6 +79,10 @@ impl ShopConnector for WooCommerce {
         Ok(Settings::parse(settings)?.since)
     }
 
+    fn tidy_settings(&self, typed: &str) -> Result<String, String> {
+        settings::tidy(typed)
+    }
+
     fn why_unworkable(&self, settings: &str) -> Option<&'static str> {
         let held = Settings::parse(settings).ok()?.hold_until_paid;
         held.iter().any(|method| method == "cod").then_some(
@@ -113,9 +117,12 @@ impl ShopConnector for WooCommerce {
         Some(Box::new(webhook::Signature::new(secret, &signature)?))
     }
 
-    fn foreign_sender(&self, webhook: &Webhook<'_>, shop_url: &str) -> Option<String> {
-        (webhook.header)(webhook::SOURCE)
-            .filter(|source| webhook::is_another_site(source, shop_url))
+    fn sender(&self, webhook: &Webhook<'_>) -> Option<String> {
+        (webhook.header)(webhook::SOURCE).filter(|source| webhook::site(source).is_some())
+    }
+
+    fn is_another_site(&self, sender: &str, shop_url: &str) -> bool {
+        webhook::is_another_site(sender, shop_url)
     }
 
     fn topic(&self, webhook: &Webhook<'_>) -> String {

@@ -120,10 +120,9 @@ fn language(shop: &Json) -> Option<Cow<'_, str>> {
 
 fn payment(shop: &Json, settings: &Settings) -> Value {
     let method = text(shop, "payment_method");
-    let is_listed = settings
-        .hold_until_paid
-        .iter()
-        .any(|listed| method.as_deref() == Some(listed.as_str()));
+    let is_listed = method
+        .as_deref()
+        .is_some_and(|method| super::settings::is_listed(&settings.hold_until_paid, method));
     // Cash on delivery is paid only after the goods have shipped, so they would wait for ever.
     let can_wait = method.as_deref() != Some("cod");
 

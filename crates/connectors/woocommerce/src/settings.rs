@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use chrono::NaiveDate;
 use connector::shop::Stage;
 use serde::Deserialize;
+use serde_json::Value;
 
 /// Statuses before a purchase. The last two belong to the unpaid balance after a deposit.
 const OPEN: [&str; 6] = [
@@ -24,6 +25,42 @@ const PURCHASED: [&str; 5] = [
     "partial-payment",
     "partially-paid",
 ];
+
+/// The settings that list ids of the shop, each with what it lists and an example.
+const LISTS_OF_IDS: [(&str, &str, &str); 3] = [
+    ("bought", "status", "on-hold"),
+    ("holdUntilPaid", "payment method", "bacs"),
+    ("shipUnpaid", "payment method", "cheque"),
+];
+
+/// Puts the ids in typed settings into lower case, and rejects a title in place of an id.
+pub(super) fn tidy(typed: &str) -> Result<String, String> {
+    let mut settings: Value = serde_json::from_str(typed).map_err(|error| error.to_string())?;
+
+    for (name, what, example) in LISTS_OF_IDS {
+        let entries = settings.get_mut(name).and_then(Value::as_array_mut);
+        for entry in entries.into_iter().flatten() {
+            let Some(text) = entry.as_str().map(str::trim) else {
+                continue;
+            };
+            if text.contains(char::is_whitespace) {
+                return Err(format!(
+                    "'{text}' in {name} looks like the title of a {what}; use its ID, such as \
+                     {example}"
+                ));
+            }
+            *entry = text.to_lowercase().into();
+        }
+    }
+    Ok(settings.to_string())
+}
+
+/// Whether one of the [`LISTS_OF_IDS`] has this id. A plugin's id may have capital letters.
+pub(super) fn is_listed(ids: &[String], id: &str) -> bool {
+    let lower_case = id.to_lowercase();
+    ids.iter()
+        .any(|listed| listed == id || *listed == lower_case)
+}
 
 /// What differs between shops. `docs/guides/woocommerce.md` describes each field.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -110,7 +147,7 @@ impl Settings {
 
     pub(super) fn stage_of(&self, status: &str) -> Stage {
         let is_purchased = match &self.bought {
-            Some(statuses) => statuses.iter().any(|listed| listed == status),
+            Some(statuses) => is_listed(statuses, status),
             None => PURCHASED.contains(&status),
         };
         match status {

@@ -8,6 +8,7 @@ use model::order::Order;
 
 use super::goods::{ambiguous_lines, raw_options};
 use super::read::{id, id_in, instant, list, text};
+use super::settings::is_listed;
 use super::street::{self, Role};
 use super::totals::Totals;
 use super::{Settings, api, decimals, order, refund, stock};
@@ -20,6 +21,9 @@ const MAX_ENTRIES: usize = 2_000;
 
 /// Payment methods whose money arrives long after the purchase.
 const DEFERRED_METHODS: [&str; 3] = ["bacs", "cheque", "cod"];
+
+/// The status of an order whose products aren't released yet, in WooCommerce Pre-Orders.
+const PRE_ORDERED: &str = "pre-ordered";
 
 /// How marketplace plugins begin the `created_via` of a sub-order.
 const MARKETPLACES: [&str; 4] = ["dokan", "wcmp", "mvx", "yith_wcmv"];
@@ -59,8 +63,10 @@ pub(super) fn parse(payload: &str, channel: &str, settings: &Settings) -> Result
         anonymized: is_anonymized(&body),
         completed: text(&body, "date_completed_gmt").is_some(),
         completed_at: instant(&body, "date_completed_gmt"),
-        on_hold: matches!(status.as_ref(), "on-hold" | "pending"),
+        on_hold: matches!(status.as_ref(), "on-hold" | "pending" | PRE_ORDERED),
         ships_unpaid: ships_unpaid(&body, &status, settings),
+        // With `partial-payment`, the total is only the deposit, and the balance is another order.
+        awaits_balance: status == "partially-paid",
         stock_deducted: stock::is_deducted(&body),
         identity: identity(&body),
         created_at: instant(&body, "date_created_gmt"),
@@ -108,10 +114,14 @@ pub(super) fn identity(body: &Json) -> Option<String> {
 
 /// Whether the settings list the order's payment method, or count *Pending payment* as a purchase.
 fn ships_unpaid(body: &Json, status: &str, settings: &Settings) -> bool {
-    let method = text(body, "payment_method").unwrap_or_default();
-    let is_listed = settings.ship_unpaid.iter().any(|listed| *listed == method);
+    // Such an order waits for its release, and not for its payment.
+    if status == PRE_ORDERED {
+        return false;
+    }
 
-    is_listed || (status == "pending" && settings.stage_of(status) == Stage::Purchased)
+    let method = text(body, "payment_method").unwrap_or_default();
+    is_listed(&settings.ship_unpaid, &method)
+        || (status == "pending" && settings.stage_of(status) == Stage::Purchased)
 }
 
 /// WooCommerce marks the order. Other erasers leave only WordPress's placeholder for an address.
@@ -178,10 +188,7 @@ fn check_limits(body: &Json) -> Result<String, String> {
         ));
     };
     if body.get(api::TOO_LARGE).is_some() {
-        return Err(
-            "The order is larger than one megabyte. If it is to be delivered, enter it by hand."
-                .to_owned(),
-        );
+        return Err("The order is larger than one megabyte.".to_owned());
     }
     let lists = [
         "line_items",
@@ -195,7 +202,7 @@ fn check_limits(body: &Json) -> Result<String, String> {
         .find(|name| list(body, name).len() > MAX_ENTRIES)
     {
         Some(name) => Err(format!(
-            "The order has more than {MAX_ENTRIES} entries in '{name}'. Enter it by hand."
+            "The order has more than {MAX_ENTRIES} entries in '{name}'."
         )),
         None => Ok(order_id),
     }

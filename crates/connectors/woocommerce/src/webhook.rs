@@ -19,16 +19,18 @@ pub(super) const TOPIC: &str = "x-wc-webhook-topic";
 /// The header with the home address of the site that sends.
 pub(super) const SOURCE: &str = "x-wc-webhook-source";
 
-/// Whether two URLs belong to different sites. A copy of a shop has another host or directory,
-/// whereas a proxy changes only the scheme and the port.
+/// The host and the directory of a URL. A copy of a shop differs in one of them, whereas a proxy
+/// changes only the scheme and the port.
+pub(super) fn site(address: &str) -> Option<(String, String)> {
+    let url = Url::parse(address).ok()?;
+    Some((
+        url.host_str()?.trim_start_matches("www.").to_owned(),
+        url.path().trim_end_matches('/').to_owned(),
+    ))
+}
+
+/// Whether two URLs belong to different [sites](site).
 pub(super) fn is_another_site(source: &str, shop: &str) -> bool {
-    let site = |address: &str| {
-        let url = Url::parse(address).ok()?;
-        Some((
-            url.host_str()?.trim_start_matches("www.").to_owned(),
-            url.path().trim_end_matches('/').to_owned(),
-        ))
-    };
     site(source)
         .zip(site(shop))
         .is_some_and(|(source, shop)| source != shop)

@@ -342,8 +342,12 @@ impl<'a> Search<'a> {
         tenant_id: &TenantId,
     ) -> Result<(BTreeSet<EventRow>, BTreeSet<SnapshotRow>), DbError> {
         // An id such as 17 occurs in almost every payload. So it is looked for only where no
-        // imported order can lead: in pending events, and in snapshots without an identity.
+        // imported order can lead: in unprocessed events, and in snapshots without an identity.
         let is_address = || self.customer.is_email_address().into_sql::<Bool>();
+
+        let is_unprocessed = inbox_events::due_at
+            .is_not_null()
+            .or(inbox_events::sender.is_not_null());
 
         let mut events = BTreeSet::new();
         let mut snapshots = BTreeSet::new();
@@ -360,7 +364,7 @@ impl<'a> Search<'a> {
 
             events.extend(on_db!(&mut *db, |conn| inbox_events::table
                 .filter(inbox_events::tenant_id.eq(tenant_id))
-                .filter(inbox_events::due_at.is_not_null().or(is_address()))
+                .filter(is_unprocessed.or(is_address()))
                 .filter(has_spelling("inbox_events.body"))
                 .select((
                     inbox_events::event_id,

@@ -285,7 +285,12 @@ pub fn save_shop(db: &mut Db, mut shop: Shop) -> Result<(), DbError> {
             events::enqueue(db, &shop.order_key(&order_id), source, String::new())?;
         }
         Ok(!rechecks.is_empty())
-    })
+    })?;
+
+    if settings_changed {
+        process::end_issues_of_read_fields(db, &shop)?;
+    }
+    Ok(())
 }
 
 /// The poll cursor from which a shop lists the orders of these events again. The shop's own cursor

@@ -16,6 +16,7 @@ use connector::erp::Capabilities;
 use connector::erp::bookkeeping::Bookkeeping;
 use connector::shop::{ShopRefund, Snapshot, Stage};
 use ledger::{Ledger, OrderState};
+use order_service::connections::time_zone::{self, Tz};
 use order_service::db::Timestamp;
 use order_service::id::OrderId;
 use order_service::issues::{Issue, IssueCode, IssueState};
@@ -25,6 +26,7 @@ use order_service::problem::Code;
 mod changes;
 mod checkout;
 mod decimals;
+mod deposit;
 mod event;
 mod holds;
 mod import;
@@ -61,6 +63,8 @@ pub struct InboxFacts {
     pub previous_status: Option<String>,
     /// Whether the order had a snapshot before this event, which has expired.
     pub has_expired_snapshot: bool,
+    /// Whether, before this event, the shop's date of payment was only that of a deposit.
+    pub had_only_deposit: bool,
     /// The newest snapshot.
     pub current: Snapshot,
     /// The checkout fields of `current` that nothing reads, and that look like a part of an address.
@@ -99,6 +103,12 @@ impl InboxFacts {
 
         may_be_purchased && !began_before_first_day
     }
+
+    /// Whether the shop has completed the order, and the ERP may never say that its goods have left.
+    /// No shipment is recorded for that, because such an ERP can still post its own.
+    pub(super) fn is_shipped_by_shops_word(&self) -> bool {
+        self.current.completed && !self.erp.reports_shipments
+    }
 }
 
 /// A checkout field that nothing reads, and that looks like a part of an address.
@@ -121,8 +131,10 @@ pub struct ShopFacts {
     pub has_api: bool,
     /// Whether it is notified of shipments.
     pub is_notified: bool,
-    /// Orders purchased before this day (UTC) are not imported.
+    /// Orders purchased before this day are not imported.
     pub first_day: Option<NaiveDate>,
+    /// The time zone in which that day begins.
+    pub zone: Tz,
     /// When it was first connected.
     pub connected_at: Timestamp,
     /// Orders that were imported before this time may have been read without checkout fields, or
@@ -136,7 +148,7 @@ impl ShopFacts {
     /// Whether a moment lies before the first day whose orders are imported.
     fn is_before_first_day(&self, moment: Timestamp) -> bool {
         self.first_day
-            .is_some_and(|first_day| moment.date() < first_day)
+            .is_some_and(|first_day| time_zone::day(self.zone, moment) < first_day)
     }
 }
 
@@ -383,6 +395,7 @@ pub fn next_task(actions: Vec<InboxAction>) -> NextTask {
 #[must_use]
 pub fn plan(facts: &InboxFacts) -> Vec<InboxAction> {
     let facts = &*restore::with_lost_refunds(facts);
+    let facts = &*deposit::without_payment(facts);
     let facts = &*decimals::with_amounts_as_sold(facts);
     let facts = &*decimals::with_exact_refunds(facts);
     let mut planner = InboxPlanner {

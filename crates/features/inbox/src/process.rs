@@ -24,6 +24,7 @@ mod legacy;
 mod load;
 mod submit;
 
+pub(crate) use checkout::end_issues_of_read_fields;
 use load::Loaded;
 
 /// The most events of one shop that are processed in one call.

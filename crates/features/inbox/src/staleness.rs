@@ -156,6 +156,7 @@ fn empty_row(event: &Event) -> ShopOrder {
         snapshot: None,
         status: None,
         holds_stock: false,
+        has_only_deposit: false,
         erased_at: None,
     }
 }

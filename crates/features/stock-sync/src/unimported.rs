@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use connector::shop::{ShopApi, ShopConnector, ShopResult, Stage};
 use order_service::connections::shop::{self, Shop, snapshots};
+use order_service::connections::time_zone;
 use order_service::db::{Db, DbError};
 use order_service::orders::rows::order;
 
@@ -68,10 +69,11 @@ fn is_purchase(shop: &Shop, connector: &dyn ShopConnector, payload: &str) -> boo
     };
 
     let first_day = connector.first_day(&shop.settings).ok().flatten();
+    let start = first_day.map(|day| time_zone::start_of(shop.zone_of_first_day(), day));
     let is_too_old = snapshot
         .created_at
-        .zip(first_day)
-        .is_some_and(|(created_at, first_day)| created_at.date() < first_day);
+        .zip(start)
+        .is_some_and(|(created_at, start)| created_at < start);
     snapshot.stage == Stage::Purchased && !snapshot.deleted && !is_too_old
 }
 

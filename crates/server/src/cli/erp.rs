@@ -26,6 +26,8 @@ use change::Changes;
 use options::ErpOptions;
 pub(super) use options::explain_options;
 
+const TIME_ZONE: &str = "time-zone";
+
 const ERP: ConnectionId = ConnectionId::Outgoing(Destination::Erp);
 
 #[derive(Subcommand)]
@@ -102,7 +104,18 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<ExitCode, CliErro
 }
 
 fn set(config: &Config, db: &mut Db, args: &Set) -> Result<(), CliError> {
-    let typed = args.erp.typed().unwrap_or_else(|error| error.exit());
+    let mut typed = args.erp.typed().unwrap_or_else(|error| error.exit());
+
+    // The time zone is the tenant's, so it outlasts the connection's other options and its kind.
+    if !typed.iter().any(|option| option.name == TIME_ZONE)
+        && let Some(zone) = connection::time_zone::inherited(config, db, &args.tenant)?
+    {
+        typed.push(given::GivenOption {
+            name: TIME_ZONE.to_owned(),
+            value: Some(zone.name().to_owned()),
+        });
+    }
+
     let wanted = given::connection(&args.tenant, &typed)?;
     let after = given::of_connection(&wanted)?;
 

@@ -2,7 +2,7 @@
 
 use std::io::{Write, stdout};
 
-use chrono::{NaiveDate, NaiveTime};
+use chrono::NaiveDate;
 use clap::{Args, Subcommand};
 use connector::shop::{KEY_IN_URL, ShopConnector};
 use inbox::queries::{applied_snapshots, event_queue};
@@ -18,6 +18,7 @@ use order_service::issues::health::ConnectionId;
 use serde_json::{Value, json};
 use webhook::ShopWebhook;
 
+use super::connection::time_zone::TenantZone;
 use super::list::ListOptions;
 use super::{
     CliError, audit, connection, describe_remote, hint, open_existing, printable, require_tenant,
@@ -26,6 +27,7 @@ use super::{
 
 mod change;
 mod connect;
+mod first_day;
 mod known;
 mod remove;
 mod review;
@@ -85,7 +87,7 @@ pub(crate) struct Set {
     #[arg(long, value_name = "NAME")]
     secret_env: String,
     /// The shop's URL, such as <https://shop.example>. Webhooks from any other site, such as a
-    /// staging copy, are ignored.
+    /// staging copy, aren't applied. Default: the sender of the first webhook.
     #[arg(long)]
     url: Option<String>,
     /// The environment variable that holds a REST API key with read access, as ck_…:cs_…. Its name
@@ -101,9 +103,9 @@ pub(crate) struct Set {
     #[arg(long, requires = "api_key_env", value_name = "BOOL", num_args = 0..=1)]
     #[arg(require_equals = true, default_missing_value = "true")]
     key_in_url: Option<bool>,
-    /// Import orders placed since this date (UTC), such as 2026-12-01. Defaults to today for a new
-    /// shop, and to the existing date for a connected one. With --api-key-env, prints what will be
-    /// imported.
+    /// Import orders placed since this date in the tenant's time zone, such as 2026-12-01. Defaults
+    /// to today for a new shop, and to the existing date for a connected one. With --api-key-env,
+    /// prints what will be imported.
     #[arg(long, value_name = "DAY", value_parser = typed::day)]
     from: Option<NaiveDate>,
     /// Print what would be imported, without changing anything.
@@ -273,11 +275,12 @@ fn notify(config: &Config, db: &mut Db, args: Notify) -> Result<(), CliError> {
 
 fn set(config: &Config, db: &mut Db, args: &Set) -> Result<(), CliError> {
     check_secret(config, "--secret-env", &args.secret_env)?;
-    let (shop, connector) = prepare(config, db, args)?;
+    let (shop, connector, zone) = prepare(config, db, args)?;
     if args.dry_run {
         return Ok(());
     }
     hint(connector.setup_instructions(&shop.secret_name));
+    zone.save(db, &shop.tenant_id)?;
     save(db, &shop, args.from)?;
     writeln!(
         stdout(),
@@ -289,12 +292,13 @@ fn set(config: &Config, db: &mut Db, args: &Set) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Validates the options, and returns the shop that they describe without saving it.
+/// Validates the options, and returns the shop that they describe and its tenant's time zone,
+/// without saving either.
 fn prepare(
     config: &Config,
     db: &mut Db,
     args: &Set,
-) -> Result<(Shop, &'static dyn ShopConnector), CliError> {
+) -> Result<(Shop, &'static dyn ShopConnector, TenantZone), CliError> {
     let ShopName { tenant, channel } = &args.shop_name;
     require_tenant(db, tenant)?;
     if !shop::is_channel(channel) {
@@ -326,33 +330,15 @@ fn prepare(
         }
     }
     let connector = connectors::shop(&args.kind).ok_or("there is no connector of this --kind")?;
-    let (settings, since) = settings(db, connector, args, known.as_ref())?;
-    let settings = with_key_in_url(settings, args.key_in_url, known.as_ref())?;
     let stored = known.clone();
     let stored_settings = stored.as_ref().map_or("{}", |stored| &stored.settings);
+    let settings = tidied(connector, &args.settings, stored_settings)
+        .map_err(|error| format!("--settings: {error}"))?;
     review::check_typed(&args.kind, stored_settings, &settings)?;
-    if args.from.is_none()
-        && known
-            .as_ref()
-            .is_some_and(|known| known.settings != settings)
-    {
-        hint(
-            "The settings have changed. To import orders that the old settings skipped, add \
-             --from with their date.",
-        );
-    }
-    let known = if let Some(known) = known {
-        known
-    } else {
-        let new = shop::new(db, tenant, channel, connector.kind(), &args.secret_env)?;
-        Shop {
-            seen_until: since.map_or(new.seen_until, |since| since.and_time(NaiveTime::MIN)),
-            ..new
-        }
+    let known = match known {
+        Some(known) => known,
+        None => shop::new(db, tenant, channel, connector.kind(), &args.secret_env)?,
     };
-    let seen_until = args
-        .from
-        .map_or(known.seen_until, |from| from.and_time(NaiveTime::MIN));
     let Set {
         secret_env: secret_name,
         url,
@@ -377,23 +363,20 @@ fn prepare(
             known.webhook_disabled,
         ) = (None, None, false);
     }
+    // A new address corrects the earlier ones, of which any may have been a staging copy.
+    if url.is_some() && url != known.url {
+        known.accepted_senders.clear();
+    }
     let shop = Shop {
         secret_name,
         url,
         allow_private,
         api_key_name,
         settings,
-        seen_until,
         page_size,
         next_poll_at,
         ..known
     };
-    if let Some(stored) = &stored
-        && !args.discard
-        && !args.dry_run
-    {
-        review::refuse_dropped(stored, &shop)?;
-    }
     if let Some(url) = &shop.url
         && !shop.has_api()
     {
@@ -402,11 +385,35 @@ fn prepare(
     }
     if shop.has_api() {
         ShopApis::new(config).open(&shop)?;
-        if let Some(from) = args.from {
-            print_import_preview(config, &shop, from)?;
+    }
+
+    let zone = TenantZone::find(config, db, &shop)?;
+    let choice = first_day::Choice {
+        from: args.from,
+        stored: stored.as_ref(),
+        zone: zone.zone(),
+        now: db.now()?,
+    };
+    let mut shop = choice.apply(connector, shop)?;
+    shop.settings = with_key_in_url(shop.settings, args.key_in_url, stored.as_ref())?;
+
+    if let Some(stored) = &stored {
+        if args.from.is_none() && stored.settings != shop.settings {
+            hint(
+                "The settings have changed. To import orders that the old settings skipped, add \
+                 --from with their date.",
+            );
+        }
+        if !args.discard && !args.dry_run {
+            review::refuse_dropped(stored, &shop)?;
         }
     }
-    Ok((shop, connector))
+    if shop.has_api()
+        && let Some(from) = args.from
+    {
+        first_day::print_preview(config, &shop, from)?;
+    }
+    Ok((shop, connector, zone))
 }
 
 fn second_channel(first: &str) -> CliError {
@@ -437,29 +444,14 @@ fn save(db: &mut Db, shop: &Shop, from: Option<NaiveDate>) -> Result<(), CliErro
     audit(db, &shop.tenant_id, Action::ConnectionChanged, &id, &detail)
 }
 
-/// The shop's settings, and the date from which orders are imported: the requested one, else the
-/// previous one, else today.
-fn settings(
-    db: &mut Db,
-    connector: &dyn ShopConnector,
-    args: &Set,
-    known: Option<&Shop>,
-) -> Result<(String, Option<NaiveDate>), CliError> {
-    let read = |text: &str| {
-        connector
-            .first_day(text)
-            .map_err(|error| format!("--settings: {error}"))
-    };
-    let wanted = read(&args.settings)?;
-    let before = known.map(|known| read(&known.settings)).transpose()?;
-    let today = db.now()?.date();
-    let since = args.from.or(wanted).or(before.unwrap_or(Some(today)));
-    let Some(since) = since else {
-        return Ok((args.settings.clone(), None));
-    };
-    let mut settings: Value = serde_json::from_str(&args.settings)?;
-    settings["since"] = since.to_string().into();
-    Ok((settings.to_string(), Some(since)))
+/// Validates and tidies typed settings. If they only repeat the stored ones, they stay as they are,
+/// because another spelling could release orders.
+fn tidied(connector: &dyn ShopConnector, typed: &str, stored: &str) -> Result<String, String> {
+    connector.first_day(typed)?;
+    if typed == stored {
+        return Ok(stored.to_owned());
+    }
+    connector.tidy_settings(typed)
 }
 
 /// Makes the settings say whether the API key goes into URLs: as the option says, else as they say
@@ -486,28 +478,6 @@ fn has_key_in_url(shop: &Shop) -> bool {
     serde_json::from_str::<Value>(&shop.settings).is_ok_and(|settings| settings[KEY_IN_URL] == true)
 }
 
-fn print_import_preview(config: &Config, shop: &Shop, from: NaiveDate) -> Result<(), CliError> {
-    let api = ShopApis::new(config).open(shop)?;
-    let numbers = actix_web::rt::System::new().block_on(api.order_numbers(from));
-    let numbers = numbers.map_err(|error| printable(&error.to_string()))?;
-    match &numbers[..] {
-        [] => hint(format!("The shop has no orders since {from}.")),
-        [first, .., last] => hint(format!(
-            "Since {from}, the shop has {} orders, {} to {}. Completed purchases are sent to the \
-             ERP.",
-            numbers.len(),
-            printable(first),
-            printable(last)
-        )),
-        [only] => hint(format!(
-            "Since {from}, the shop has one order, {}. If the purchase was completed, it's sent \
-             to the ERP.",
-            printable(only)
-        )),
-    }
-    Ok(())
-}
-
 fn check(config: &Config, db: &mut Db, shop: &Shop) -> Result<(), CliError> {
     check_secret(config, "the shop", shop.secret_variable())?;
     for (_, error, since) in shop.errors() {
@@ -526,6 +496,7 @@ fn check(config: &Config, db: &mut Db, shop: &Shop) -> Result<(), CliError> {
         )?,
         None => writeln!(stdout(), "no event received yet")?,
     }
+    first_day::print_if_ahead(shop, db.now()?)?;
     unread_fields::print(db, shop)?;
     if has_key_in_url(shop) {
         writeln!(

@@ -2,7 +2,7 @@
 //! are stored only so that lists can filter by them.
 
 use chrono::TimeDelta;
-use diesel::dsl::{max, min};
+use diesel::dsl::{max, min, not};
 use diesel::prelude::*;
 use ledger::{Fulfilment, Ledger, PaymentStatus};
 use model::order::Order;
@@ -10,7 +10,7 @@ use model::order::Order;
 use super::OrderRow;
 use crate::db::schema::order_dates;
 use crate::db::{Cursor, Db, DbError, Timestamp, Unprepared};
-use crate::id::TenantId;
+use crate::id::{OrderId, TenantId};
 use crate::on_db;
 use crate::orders::rows::payment::{Payment, standing_payments};
 
@@ -101,10 +101,30 @@ pub(crate) fn save_to_ship_since(
         None
     };
 
-    let stored = order_dates::table.find((tenant_id, &row.order_id));
+    let stored = order_dates::table
+        .find((tenant_id, &row.order_id))
+        .filter(not(order_dates::is_completed_in_shop));
     on_db!(db, |conn| diesel::update(stored)
         .set(order_dates::to_ship_since.eq(since))
         .execute(conn))?;
+    Ok(())
+}
+
+/// Keeps an order from ever being late, because its shop has completed it, and its ERP reports no
+/// shipments.
+pub fn mark_completed_in_shop(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<(), DbError> {
+    let stored = order_dates::table
+        .find((tenant_id, order_id))
+        .filter(not(order_dates::is_completed_in_shop));
+    let values = (
+        order_dates::is_completed_in_shop.eq(true),
+        order_dates::to_ship_since.eq(None::<Timestamp>),
+    );
+    on_db!(db, |conn| diesel::update(stored).set(values).execute(conn))?;
     Ok(())
 }
 

@@ -14,7 +14,16 @@ impl InboxPlanner<'_> {
         let kind = &self.facts.event.kind;
         match kind {
             EventKind::Unreadable(detail) => {
-                self.raise(Issue::new(IssueCode::EventUnreadable).detail(detail));
+                let advice = if self.facts.ours.is_some() {
+                    "This order was already imported, so don't enter it in the ERP again. Look for \
+                     its latest change in the shop, make that change in the ERP by hand, then \
+                     choose Done."
+                } else {
+                    "The order wasn't imported. If it's to be delivered, enter it in the ERP by \
+                     hand, then choose Done."
+                };
+                let issue = Issue::new(IssueCode::EventUnreadable).detail(detail);
+                self.raise(issue.advice(advice));
             }
             EventKind::Stale(stale) => self.check_stale_snapshot(stale),
             EventKind::FetchRequested => self.refetch(),

@@ -3,11 +3,15 @@
 //! An unpaid order that is on hold at its import *waits for its payment*. That is how every bank
 //! transfer begins, so it raises no issue. An order that is put on hold later is *held*, because
 //! staff or a payment provider have a reason to stop it, and the ledger reports that.
+//!
+//! No message may let the goods ship in between. So a paid order that is on hold at its import is
+//! created waiting for its payment, and is held before that payment is recorded. Likewise, an order
+//! is held before it is reopened.
 
 use connector::shop::{Snapshot, Stage};
 use ledger::Fulfilment;
 use model::order::{Order, OrderPayment};
-use order_service::issues::{Issue, IssueCode};
+use order_service::issues::{Issue, IssueCode, NextStep};
 use serde_json::json;
 
 use super::{EventKind, InboxCommand, InboxFacts, InboxPlanner, OurOrder};
@@ -15,6 +19,11 @@ use super::{EventKind, InboxCommand, InboxFacts, InboxPlanner, OurOrder};
 /// Whether the order is unpaid, and its status says that the goods wait.
 pub(super) fn is_unpaid_on_hold(snapshot: &Snapshot) -> bool {
     snapshot.on_hold && snapshot.payment.is_none() && !snapshot.ships_unpaid
+}
+
+/// Whether the order is paid, and its status says that the goods wait.
+pub(super) fn is_paid_on_hold(snapshot: &Snapshot) -> bool {
+    snapshot.on_hold && snapshot.payment.is_some()
 }
 
 /// Returns the order with `holdUntilPaid`.
@@ -66,7 +75,7 @@ impl InboxPlanner<'_> {
     /// custom status, which releases nothing.
     pub(super) fn is_on_hold_at_import(&self) -> bool {
         let current = &self.facts.current;
-        if current.stage != Stage::Unknown || current.payment.is_some() {
+        if current.stage != Stage::Unknown || current.payment.is_some() || current.on_hold {
             return is_unpaid_on_hold(current);
         }
 
@@ -86,6 +95,38 @@ impl InboxPlanner<'_> {
             || (current.stage == Stage::Purchased && !is_unpaid_on_hold(current));
 
         ours.ledger.awaits_payment() && !is_released
+    }
+
+    /// Raises an issue if the goods wait only because we don't know what the order's status means.
+    /// A shop sets no date of payment for a custom status, so the order may well be paid.
+    pub(super) fn check_unknown_status(&mut self, ours: &OurOrder) {
+        let current = &self.facts.current;
+        let is_unknown = current.stage == Stage::Unknown && !current.on_hold && !current.deleted;
+        if !is_unknown || !self.keeps_waiting(ours) {
+            return;
+        }
+
+        let status = &current.status;
+        let issue = Issue::new(IssueCode::UnknownStatus)
+            .subject(status)
+            .value(status)
+            .detail(&format!(
+                "The goods are still waiting for payment, because the service doesn't recognise \
+                 the order's status '{status}'. The shop reports no payment."
+            ))
+            .advice(
+                "If the customer has paid, set the order to Processing in the shop. If the goods \
+                 should keep waiting, choose Done.",
+            )
+            .next_step(NextStep::InShop);
+        self.raise(issue);
+    }
+
+    /// Whether the shop holds an order that is to be reopened, and its goods wouldn't wait for
+    /// their payment anyway.
+    pub(super) fn needs_hold_to_reopen(&self, ours: &OurOrder) -> bool {
+        let current = &self.facts.current;
+        is_paid_on_hold(current) || (is_unpaid_on_hold(current) && !ours.ledger.awaits_payment())
     }
 
     /// Puts our order on hold, if it should be and is not.
@@ -176,7 +217,7 @@ impl InboxPlanner<'_> {
     }
 
     /// Submits `orders.hold`, and raises an issue if that is rejected.
-    fn submit_hold(&mut self, command: InboxCommand, on_hold: bool) {
+    pub(super) fn submit_hold(&mut self, command: InboxCommand, on_hold: bool) {
         let Some(rejection) = self.submit(command, &json!({ "onHold": on_hold })) else {
             return;
         };

@@ -7,11 +7,12 @@ use connector::shop::{Snapshot, Stage};
 use ledger::Balance;
 use ledger::booking::is_cash_on_delivery;
 use model::body::Body;
+use order_service::connections::time_zone;
 use order_service::db::Timestamp;
 use order_service::issues::{Issue, IssueCode, IssueState};
 use rust_decimal::Decimal;
 
-use super::holds::waiting_for_payment;
+use super::holds::{is_paid_on_hold, waiting_for_payment};
 use super::{EventKind, InboxAction, InboxCommand, InboxPlanner, SAME_SECOND};
 
 /// For this long after the first day begins, a webhook event of the day before may just be late.
@@ -119,13 +120,21 @@ impl InboxPlanner<'_> {
             return Some(issue.detail(detail).advice(advice));
         }
 
+        let ship_anyway = "To ship it while it's on hold, choose Import.";
+
+        if is_paid_on_hold(&self.facts.current) && !self.facts.erp.can_stop_goods() {
+            let detail = "The order wasn't imported, because it's paid but on hold in the shop, \
+                          and this kind of ERP can't hold goods. It's imported as soon as you \
+                          resume it there.";
+            return Some(issue.detail(detail).advice(ship_anyway));
+        }
+
         // Such an order can't wait for its payment, which comes only after the delivery.
         let order = self.facts.current.order.as_ref().ok()?;
         if is_cash_on_delivery(order) && self.is_on_hold_at_import() {
             let detail = "The order wasn't imported, because it's cash on delivery and on hold in \
                           the shop. It's imported as soon as you resume it there.";
-            let advice = "To ship it while it's on hold, choose Import.";
-            return Some(issue.detail(detail).advice(advice));
+            return Some(issue.detail(detail).advice(ship_anyway));
         }
 
         None
@@ -138,7 +147,7 @@ impl InboxPlanner<'_> {
         let connected_at = shop.connected_at.trunc_subsecs(0);
         let completed_at = self.facts.current.completed_at;
 
-        shop.first_day == Some(connected_at.date())
+        shop.first_day == Some(time_zone::day(shop.zone, connected_at))
             && completed_at.is_some_and(|at| at < connected_at)
     }
 
@@ -168,7 +177,9 @@ impl InboxPlanner<'_> {
         }
 
         let mut order = order.clone();
-        if self.is_on_hold_at_import() && !is_cash_on_delivery(&order) {
+        let waits_unpaid = self.is_on_hold_at_import() && !is_cash_on_delivery(&order);
+        let waits_for_hold = is_paid_on_hold(current) && self.facts.erp.can_stop_goods();
+        if waits_unpaid || waits_for_hold {
             order = waiting_for_payment(order);
         }
 
@@ -241,7 +252,12 @@ impl InboxPlanner<'_> {
             return;
         }
 
-        if current.stage == Stage::Cancelled && purchase_day == PurchaseDay::FirstDayOrLater {
+        if purchase_day != PurchaseDay::FirstDayOrLater {
+            return;
+        }
+
+        self.check_deposit();
+        if current.stage == Stage::Cancelled {
             self.check_payment_of_cancelled_order();
         }
     }
@@ -264,7 +280,7 @@ impl InboxPlanner<'_> {
         }
 
         // Deleting a cancelled order does not return the customer's money.
-        self.keep_issues(&[IssueCode::PaidNotRefunded]);
+        self.keep_issues(&[IssueCode::PaidNotRefunded, IssueCode::DepositNotRecorded]);
     }
 
     /// Raises an issue if the shop still has money of an order that was cancelled before its

@@ -51,6 +51,7 @@ impl InboxPlanner<'_> {
         }
 
         self.send_ready_refunds(ours, &refunds);
+        self.check_deposit();
 
         // A hold ends after the other changes, so that the goods do not ship without them.
         self.end_hold_if_due(ours);
@@ -112,6 +113,7 @@ impl InboxPlanner<'_> {
 
         self.check_declined_cancellation(ours);
         self.begin_hold_if_due(ours);
+        self.check_unknown_status(ours);
         self.check_unread_fields(ours);
 
         if !self.expected_balance(ours).is_fully_refunded() {
@@ -226,6 +228,11 @@ impl InboxPlanner<'_> {
         let is_return = was_shipped_by(ours, self.last_refunded_at())
             && !self.has_issue(IssueCode::RefundedButShipped);
         if is_return {
+            return false;
+        }
+
+        // An ERP that has only just got the order hasn't shipped it, and must not do so now.
+        if self.facts.is_shipped_by_shops_word() && !self.is_just_imported(ours) {
             return false;
         }
 

@@ -100,6 +100,22 @@ impl InboxPlanner<'_> {
             return;
         }
 
+        if self.needs_hold_to_reopen(ours) {
+            if !self.facts.erp.can_stop_goods() {
+                let detail = "It's on hold in the shop, and this kind of ERP can't hold goods. If \
+                              it should ship, resume it in the shop. Otherwise, cancel it there \
+                              again.";
+                self.raise(reopening_waits(detail));
+                return;
+            }
+
+            // The ERP isn't told of the hold of a cancelled order. The reopening then carries it.
+            if !ours.ledger.on_hold() {
+                self.submit_hold(InboxCommand::Hold(ours.version), true);
+                return;
+            }
+        }
+
         let command = InboxCommand::Reopen(ours.reopened_version);
         if let Some(rejection) = self.submit(command, &json!({})) {
             self.raise(cannot_reopen(&rejection.detail));

@@ -9,7 +9,7 @@ use order_service::connections::shop::snapshots::{self, ShopOrder};
 use order_service::db::{self, Db, DbError};
 use order_service::id::TenantId;
 use order_service::issues::{self, Issue, IssueCode, IssueState, of_shop};
-use order_service::orders::rows::order::{self, OrderRow};
+use order_service::orders::rows::order::{self, OrderRow, dates};
 
 use super::{EventJob, checkout, legacy};
 use crate::erasure;
@@ -64,6 +64,13 @@ impl EventJob<'_> {
                     let to_review = lock_for_review(db, &key.tenant_id, &facts, &raised)?;
                     let now = db.now()?;
 
+                    // Like a command, this locks the order before it touches the order's issues.
+                    if let Some(ours) = &facts.ours
+                        && facts.is_shipped_by_shops_word()
+                    {
+                        dates::mark_completed_in_shop(db, &key.tenant_id, &ours.order_id)?;
+                    }
+
                     // Another process may have completed the event, and then its result counts.
                     let next_event_id = events::first_pending(db, &key)?;
                     if next_event_id.as_ref() != Some(&event.event_id) {
@@ -100,6 +107,7 @@ impl EventJob<'_> {
                     let row = ShopOrder {
                         forget_at: lifetime.map(|lifetime| now + lifetime),
                         holds_stock,
+                        has_only_deposit: facts.has_only_deposit(),
                         ..row
                     };
                     applied_snapshots::save(db, &key, &row)?;

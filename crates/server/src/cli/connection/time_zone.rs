@@ -2,49 +2,88 @@
 
 use actix_web::rt::System;
 use connector::erp::time_zone::{Tz, of_options};
-use diesel::prelude::*;
 use inbox::ShopApis;
 use order_service::config::Config;
 use order_service::connections::connection::{self, Connection, Destination};
 use order_service::connections::shop::{self, Shop};
-use order_service::db::schema::orders;
-use order_service::db::{Db, DbError};
+use order_service::db::Db;
 use order_service::id::TenantId;
-use order_service::on_db;
 use order_service::outbox::relay;
 use serde_json::{Map, Value};
 
 use super::record_in_audit_log;
-use crate::cli::{CliError, report};
+use crate::cli::{CliError, hint, printable, report};
 
-/// Gives a tenant without a time zone that of its first shop, which isn't saved yet. Once an order
-/// has reached the ERP, a new zone could move its entries to another month.
-pub(in crate::cli) fn adopt(config: &Config, db: &mut Db, first: &Shop) -> Result<(), CliError> {
-    let tenant = &first.tenant_id;
-    let Some(erp) = connection::find(db, tenant, Destination::Erp)? else {
-        return Ok(());
-    };
-    if of_options(&erp.options).is_some()
-        || !shop::of_tenant_including_removed(db, tenant)?.is_empty()
-        || has_order_in_erp(db, tenant)?
-    {
-        return Ok(());
+/// The time zone of a tenant that is connecting a shop.
+#[derive(Clone, Copy)]
+pub(in crate::cli) enum TenantZone {
+    /// The tenant keeps this one.
+    Kept(Tz),
+    /// The tenant has none, and takes this one from its first shop.
+    Adopted(Tz),
+}
+
+impl TenantZone {
+    /// Finds the zone that the tenant has once `shop` is saved. It writes nothing.
+    pub(in crate::cli) fn find(
+        config: &Config,
+        db: &mut Db,
+        shop: &Shop,
+    ) -> Result<TenantZone, CliError> {
+        let tenant = &shop.tenant_id;
+        let erp = connection::find(db, tenant, Destination::Erp)?;
+        if let Some(zone) = erp.as_ref().and_then(|erp| of_options(&erp.options)) {
+            return Ok(TenantZone::Kept(zone));
+        }
+
+        // The first shop has had its turn, unless there was no ERP connection to store its zone.
+        let first = first_shop(db, tenant)?;
+        if first.is_some() && erp.is_some() {
+            return Ok(TenantZone::Kept(Tz::UTC));
+        }
+
+        let zone = adoptable(config, first.as_ref().unwrap_or(shop));
+        Ok(zone.map_or(TenantZone::Kept(Tz::UTC), TenantZone::Adopted))
     }
-    let Some(zone) = of_shop(config, first) else {
-        return Ok(());
-    };
 
-    let mut options: Map<String, Value> = serde_json::from_str(&erp.options)?;
-    options.insert("timeZone".to_owned(), zone.name().into());
-    let wanted = Connection {
-        options: Value::from(options).to_string(),
-        ..erp.clone()
-    };
-    relay::connect(db, &wanted)?;
-    record_in_audit_log(db, Some(&erp), &wanted)?;
+    pub(in crate::cli) fn zone(self) -> Tz {
+        match self {
+            TenantZone::Kept(zone) | TenantZone::Adopted(zone) => zone,
+        }
+    }
 
-    report(format!("the tenant's time zone is now the shop's, {zone}"));
-    Ok(())
+    /// Stores an adopted zone. Without an ERP connection, [`inherited`] does that later.
+    pub(in crate::cli) fn save(self, db: &mut Db, tenant: &TenantId) -> Result<(), CliError> {
+        let erp = connection::find(db, tenant, Destination::Erp)?;
+        let (TenantZone::Adopted(zone), Some(erp)) = (self, erp) else {
+            return Ok(());
+        };
+
+        let mut options: Map<String, Value> = serde_json::from_str(&erp.options)?;
+        options.insert("timeZone".to_owned(), zone.name().into());
+        let wanted = Connection {
+            options: Value::from(options).to_string(),
+            ..erp.clone()
+        };
+        relay::connect(db, &wanted)?;
+        record_in_audit_log(db, Some(&erp), &wanted)?;
+
+        hint(format!("The tenant's time zone is now the shop's, {zone}."));
+        Ok(())
+    }
+}
+
+/// The zone that a tenant has after an `erp set` that names none.
+pub(in crate::cli) fn inherited(
+    config: &Config,
+    db: &mut Db,
+    tenant: &TenantId,
+) -> Result<Option<Tz>, CliError> {
+    if let Some(erp) = connection::find(db, tenant, Destination::Erp)? {
+        return Ok(of_options(&erp.options));
+    }
+
+    Ok(first_shop(db, tenant)?.and_then(|first| adoptable(config, &first)))
 }
 
 /// Prints each shop whose time zone isn't the tenant's.
@@ -55,8 +94,9 @@ pub(super) fn print_differences(
 ) -> Result<(), CliError> {
     let own = of_options(&erp.options).unwrap_or(Tz::UTC);
 
+    // `shop check` says why a shop can't be asked.
     for shop in shop::of_tenant(db, &erp.tenant_id)? {
-        if let Some(zone) = of_shop(config, &shop)
+        if let Ok(zone) = of_shop(config, &shop)
             && zone != own
         {
             report(format!(
@@ -69,16 +109,34 @@ pub(super) fn print_differences(
     Ok(())
 }
 
-/// `shop check` says why a shop can't be asked.
-fn of_shop(config: &Config, shop: &Shop) -> Option<Tz> {
-    let api = ShopApis::new(config).open(shop).ok()?;
-    System::new().block_on(api.time_zone()).ok()?
+/// The tenant's oldest shop that can be asked for its zone.
+fn first_shop(db: &mut Db, tenant: &TenantId) -> Result<Option<Shop>, CliError> {
+    let shops = shop::of_tenant_including_removed(db, tenant)?.into_iter();
+    Ok(shops
+        .filter(Shop::has_api)
+        .min_by_key(|shop| shop.created_at))
 }
 
-fn has_order_in_erp(db: &mut Db, tenant: &TenantId) -> Result<bool, DbError> {
-    let exported = orders::table
-        .filter(orders::tenant_id.eq(tenant))
-        .filter(orders::erp_reference.is_not_null());
-    let query = diesel::select(diesel::dsl::exists(exported));
-    Ok(on_db!(db, |conn| query.get_result(conn))?)
+/// The zone of a tenant's first shop. If it can't be read, this prints why.
+fn adoptable(config: &Config, first: &Shop) -> Option<Tz> {
+    let explain = |why: &String| {
+        hint(format!(
+            "The shop's time zone can't be read, because {}. Days begin in UTC until you run 'erp \
+             change' with --time-zone. To move the import start too, then repeat --from.",
+            printable(why)
+        ));
+    };
+    of_shop(config, first).inspect_err(explain).ok()
+}
+
+fn of_shop(config: &Config, shop: &Shop) -> Result<Tz, String> {
+    if !shop.has_api() {
+        return Err("the shop has no API key".to_owned());
+    }
+
+    let read = async { ShopApis::new(config).open(shop)?.time_zone().await };
+    let zone = System::new()
+        .block_on(read)
+        .map_err(|error| error.message)?;
+    zone.ok_or_else(|| "the shop is set to a UTC offset instead of a city".to_owned())
 }

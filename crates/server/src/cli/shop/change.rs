@@ -21,7 +21,8 @@ pub(crate) struct Change {
     #[command(flatten)]
     shop_name: ShopName,
     /// Set a setting to a JSON or plain-text value, such as manualRefunds=dashboard. Use a dot to
-    /// set one entry of an object, as in skus.MUG=MUG-01, and commas for a list. Can be repeated.
+    /// set one entry of an object, as in skus.MUG=MUG-01, and commas for a list. Use += to add to a
+    /// list, as in shipUnpaid+=cheque. Can be repeated.
     #[arg(
         long = "setting",
         value_name = "NAME=VALUE",
@@ -53,6 +54,9 @@ fn show_registration(shop: &Shop) -> Result<(), CliError> {
     report(format!("--kind {}", shop.kind));
     if let Some(url) = &shop.url {
         report(format!("--url {}", without_query(url)));
+    }
+    for sender in shop.accepted_senders.lines() {
+        report(printable(&format!("accepted sender: {sender}")));
     }
     if let Some(name) = &shop.api_key_name {
         report(format!("--api-key-env {}", as_shell_word(name)));
@@ -155,20 +159,14 @@ fn assign(
 
     let (name, text) = (name.trim(), text.trim());
 
-    let Some((field, entry)) = name.split_once('.') else {
-        // Only the connector knows whether the setting is a text or a list.
-        let plain = serde_json::from_str(text).unwrap_or_else(|_| Value::from(text));
-        let items: Vec<&str> = text.split(',').map(str::trim).collect();
-        let is_plain_list = !text.contains(['[', '"']) && !items.contains(&"");
-        let fits = |value: &Value| {
-            connector
-                .first_day(&json!({ name: value }).to_string())
-                .is_ok()
-        };
+    if let Some(name) = name.strip_suffix('+').map(str::trim)
+        && !name.contains('.')
+    {
+        return append(settings, name, &typed_value(name, text, connector)?);
+    }
 
-        let list = Value::from(items);
-        let is_list = is_plain_list && !fits(&plain) && fits(&list);
-        settings.insert(name.to_owned(), if is_list { list } else { plain });
+    let Some((field, entry)) = name.split_once('.') else {
+        settings.insert(name.to_owned(), typed_value(name, text, connector)?);
         return Ok(());
     };
 
@@ -178,6 +176,40 @@ fn assign(
         .as_object_mut()
         .ok_or_else(|| format!("the setting {field} has no entries; give its whole value"))?;
     entries.insert(entry.to_owned(), entry_value(text));
+    Ok(())
+}
+
+/// The value of a whole setting. Only the connector knows whether that is a text or a list.
+fn typed_value(name: &str, text: &str, connector: &dyn ShopConnector) -> Result<Value, CliError> {
+    let plain = serde_json::from_str(text).unwrap_or_else(|_| Value::from(text));
+    let items: Vec<&str> = text.split(',').map(str::trim).collect();
+    let is_plain_list = !text.contains(['[', '"']) && !items.contains(&"");
+    let alone = |value: &Value| json!({ name: value }).to_string();
+    let fits = |value: &Value| connector.first_day(&alone(value)).is_ok();
+
+    let list = Value::from(items);
+    let is_list = is_plain_list && !fits(&plain) && fits(&list);
+    let tidied = connector.tidy_settings(&alone(if is_list { &list } else { &plain }))?;
+    Ok(serde_json::from_str::<Value>(&tidied)?[name].take())
+}
+
+/// Adds those values to a list that it doesn't have yet.
+fn append(settings: &mut Settings, name: &str, added: &Value) -> Result<(), CliError> {
+    // A new list would have nothing but the added statuses, and no other order would be imported.
+    if name == "bought" && !settings.contains_key(name) {
+        return Err("bought has its default, so give the whole list, with = instead of +=".into());
+    }
+
+    let list = settings.entry(name).or_insert_with(|| json!([]));
+    let (Some(list), Some(added)) = (list.as_array_mut(), added.as_array()) else {
+        return Err(format!("the shop has no list {name} to add to").into());
+    };
+
+    for value in added {
+        if !list.contains(value) {
+            list.push(value.clone());
+        }
+    }
     Ok(())
 }
 

@@ -55,7 +55,8 @@ pub(crate) struct Connect {
     /// from the API key.
     #[arg(long, value_name = "NAME")]
     secret_env: Option<String>,
-    /// Import orders placed since this date (UTC), such as 2026-12-01. Default: the start of today.
+    /// Import orders placed since this date in the tenant's time zone, such as 2026-12-01. Default:
+    /// today.
     #[arg(long, value_name = "DAY", value_parser = typed::day)]
     from: Option<NaiveDate>,
     /// Shop-specific settings, as a JSON object. See
@@ -96,7 +97,7 @@ pub(super) fn run(config: &Config, db: &mut Db, args: &Connect) -> Result<(), Cl
     }
 
     let known = shop::find_including_removed(db, &args.shop_name.tenant, &args.shop_name.channel)?;
-    let (shop, connector) = prepare(config, db, &registration(args, known.clone()))?;
+    let (shop, connector, zone) = prepare(config, db, &registration(args, known.clone()))?;
     check_secret(config, "--secret-env", shop.secret_variable())?;
     let secret = shop
         .webhook_secret(&config.secrets)
@@ -144,7 +145,7 @@ pub(super) fn run(config: &Config, db: &mut Db, args: &Connect) -> Result<(), Cl
         return Ok(());
     }
 
-    cli::connection::time_zone::adopt(config, db, &shop)?;
+    zone.save(db, &shop.tenant_id)?;
 
     // The service accepts pings only for a saved shop. The test comes before the webhooks, so that
     // a mistyped URL does not replace one that works.
@@ -155,7 +156,8 @@ pub(super) fn run(config: &Config, db: &mut Db, args: &Connect) -> Result<(), Cl
     ));
     if let Some(day) = connector.first_day(&shop.settings)? {
         report(format!(
-            "all orders that were placed since {day}, 00:00 UTC, are imported"
+            "all orders that were placed since {day}, 00:00 {}, are imported",
+            shop.zone_of_first_day()
         ));
     }
     if !args.skip_url_check {

@@ -1,0 +1,82 @@
+//! If the ERP reports no shipments, only the shop can say that an order's goods have left.
+
+use serde_json::{Value, json};
+use support::db_test;
+use support::relay::connect_sandbox;
+use support::woocommerce::Woo;
+use support::world::{TENANT, World};
+
+use super::codes;
+use super::issues::send;
+use super::out_of_order::at;
+
+const CAN_BE_LATE: &str = "orders WHERE to_ship_since IS NOT NULL";
+const CANCELLED: &str = "orders WHERE status IN ('cancelling', 'cancelled')";
+
+fn completed(hour: u8) -> Value {
+    let mut order = at(hour, "completed", true);
+    order["date_completed_gmt"] = json!("2026-12-17T09:00:00");
+    order
+}
+
+fn fully_refunded(mut order: Value) -> Value {
+    let total = order["total"].as_str().expect("a total");
+    order["refunds"] = json!([{"id": 31, "total": format!("-{total}")}]);
+    order["status"] = json!("refunded");
+    order
+}
+
+#[db_test(either)]
+async fn a_completed_order_is_never_late(world: World) {
+    let shop = Woo::connect(&world);
+    send(&world, &shop, &at(8, "processing", true)).await;
+    assert_eq!(world.count(CAN_BE_LATE), 1);
+
+    send(&world, &shop, &completed(9)).await;
+    assert_eq!(world.count(CAN_BE_LATE), 0);
+    assert_eq!(world.count("orders WHERE fulfilment = 'open'"), 1);
+
+    let mut refunded = completed(10);
+    refunded["refunds"] = json!([{"id": 31, "total": "-1.00"}]);
+    send(&world, &shop, &refunded).await;
+    assert_eq!((world.count("refunds"), world.count(CAN_BE_LATE)), (1, 0));
+}
+
+#[db_test(either)]
+async fn a_full_refund_of_a_completed_order_is_a_return(world: World) {
+    let shop = Woo::connect(&world);
+    send(&world, &shop, &completed(9)).await;
+    send(&world, &shop, &fully_refunded(completed(10))).await;
+
+    assert_eq!((world.count("refunds"), world.count(CANCELLED)), (1, 0));
+    assert_eq!(codes(&world).len(), 0);
+}
+
+#[db_test(either)]
+async fn a_full_refund_cancels_an_order_that_was_never_completed(world: World) {
+    let shop = Woo::connect(&world);
+    send(&world, &shop, &at(8, "processing", true)).await;
+    send(&world, &shop, &fully_refunded(at(9, "processing", true))).await;
+
+    assert_eq!(world.count(CANCELLED), 1);
+}
+
+#[db_test(either)]
+async fn an_order_that_was_returned_before_its_import_does_not_ship_again(world: World) {
+    let shop = Woo::connect(&world);
+    send(&world, &shop, &fully_refunded(completed(10))).await;
+
+    assert_eq!(world.count(CANCELLED), 1);
+}
+
+#[db_test(either)]
+async fn an_erp_that_reports_shipments_is_believed_over_the_shop(world: World) {
+    let shop = Woo::connect(&world);
+    connect_sandbox(&world, TENANT);
+
+    send(&world, &shop, &completed(9)).await;
+    assert_eq!(world.count(CAN_BE_LATE), 1);
+
+    send(&world, &shop, &fully_refunded(completed(10))).await;
+    assert_eq!(world.count(CANCELLED), 1);
+}
