@@ -109,16 +109,17 @@ pub trait Command: Sized + Send + 'static {
     /// stored, such as `PreconditionRequired`, are returned before the claim.
     fn parse(intent: &Intent) -> Result<Self, Problem>;
 
-    /// Executes the command in the transaction that claimed the key. Rejections are committed, so a
-    /// command must not write anything before it rejects a request.
+    /// Executes the command in the transaction that claimed the key. It may reject the request at
+    /// any point.
     ///
     /// # Errors
-    /// [`CommandError::Rejected`] is stored. [`CommandError::Db`] rolls back everything, including
-    /// the claim.
+    /// Every error undoes the command's writes. [`CommandError::Rejected`] is then stored under the
+    /// key, and [`CommandError::Db`] leaves the key free.
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError>;
 
     /// Runs after [`Self::parse`] or [`Self::execute`] has rejected a request, and commits together
-    /// with the stored rejection. It may raise an issue, but must not change the order.
+    /// with the stored rejection. It may raise an issue, but must not change the order. The
+    /// command's row locks have been released by then.
     ///
     /// A command that wraps another one, as those of the inbox and the desk do, doesn't inherit this.
     fn on_rejection(_tx: &mut Tx<'_>, _problem: &Problem) -> Result<(), DbError> {

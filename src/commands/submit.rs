@@ -1,8 +1,8 @@
 //! The single entry point for commands. The API, the desk and the inbox all call
-//! [`Service::submit`], which prepares the request and passes it to [`idempotency::run`].
+//! [`Service::submit`], which prepares a `Job` and runs it on a database thread.
 //!
-//! That transaction is all it takes to make a command idempotent. The steps around it (the gate,
-//! tenant limits, tracing and retries) keep the service responsive and observable.
+//! The job's transaction is all it takes to make a command idempotent. The steps around it (the
+//! gate and the tenant limits) keep the service responsive.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,26 +10,22 @@ use std::time::{Duration, Instant};
 use super::Command;
 use crate::access::api_key::cache::KeyCache;
 use crate::access::api_key::{Principal, Scope, UNKNOWN_KEY};
-use crate::commands::key_expiry;
 use crate::commands::limits::TenantLimits;
 use crate::config::Config;
 use crate::db::{Db, DbError, Pool, Pools};
 use crate::id::TenantId;
-use crate::idempotency::gate::{Entry, Gate, Permit};
+use crate::idempotency::gate::{Entry, Gate};
 use crate::idempotency::key::IdempotencyKey;
-use crate::idempotency::response::{CommandError, Outcome};
-use crate::idempotency::tx::Tx;
-use crate::idempotency::{self, RequestContext, Retention, claim};
+use crate::idempotency::response::Outcome;
+use crate::idempotency::{RequestContext, Retention, claim};
 use crate::problem::{Code, Problem};
-use crate::telemetry::trace::{Span, SpanKind, traceparent};
 
 mod erp_cache;
+mod job;
 mod parse;
 
 use erp_cache::ErpCache;
-
-/// How many times a transaction is tried when it loses a race with a concurrent one.
-const MAX_TRIES: u32 = 3;
+use job::Job;
 
 /// Executes commands.
 #[allow(
@@ -64,13 +60,6 @@ pub struct CommandRequest {
     pub wait: Option<Duration>,
     /// The W3C trace id.
     pub trace_id: String,
-}
-
-/// A request that is ready for its transaction.
-struct Prepared<C> {
-    request: RequestContext,
-    /// The command, or the rejection of an invalid body.
-    command: Result<C, Problem>,
 }
 
 impl Service {
@@ -110,84 +99,44 @@ impl Service {
         key: &IdempotencyKey,
         request: CommandRequest,
     ) -> Result<Outcome, Problem> {
-        let prepared = self.prepare::<C>(caller, key, request).await?;
-
-        // Concurrent requests with the same key wait here, where they don't hold a database
-        // connection. Requests in other processes wait at the claim, in the database.
-        let permit = match self.enter_gate(&prepared.request).await {
-            Entry::Admitted(permit) => permit,
-            Entry::Answered(replay) => return Ok(replay),
-            Entry::TimedOut => return Ok(in_progress(&prepared.request)),
-        };
-
-        let outcome = self.execute_in_transaction(prepared, permit).await?;
-
-        self.wake_relay_if_needed(&outcome);
-        Ok(outcome)
+        let job = self.prepare::<C>(caller, key, request).await?;
+        self.execute(job).await
     }
 
-    /// Runs the transaction that claims the key, executes the command and stores the response.
-    async fn execute_in_transaction<C: Command + Clone>(
-        &self,
-        Prepared { request, command }: Prepared<C>,
-        permit: Permit,
-    ) -> Result<Outcome, Problem> {
-        // One attempt at the transaction. `with_retries` calls this below, on a database thread.
-        let erps = Arc::clone(&self.erps);
-        let transaction = move |db: &mut Db, request: &RequestContext, already_exists: bool| {
-            let lock_wait = request.remaining_wait();
-
-            idempotency::run(db, request, |db, now| {
-                let has_erp = erps.has_erp(db, &request.tenant_id)?;
-                let mut tx = Tx {
-                    db,
-                    request,
-                    now,
-                    lock_wait,
-                    has_erp,
-                    already_exists,
-                };
-
-                // An invalid body isn't rejected until now, so that its rejection is stored too.
-                let result = match command.clone() {
-                    Ok(command) => command.execute(&mut tx),
-                    Err(invalid) => Err(invalid.into()),
-                };
-                if let Err(CommandError::Rejected(problem)) = &result {
-                    C::on_rejection(&mut tx, problem)?;
-                }
-                result
-            })
+    /// Waits for the job's key and for a connection, and runs the job.
+    async fn execute(&self, mut job: Job) -> Result<Outcome, Problem> {
+        // Concurrent requests with the same key wait here, where they don't hold a database
+        // connection. Requests in other processes wait at the claim, in the database.
+        let permit = match self.enter_gate(&job.request).await {
+            Entry::Admitted(permit) => permit,
+            Entry::Answered(replay) => return Ok(replay),
+            Entry::TimedOut => return Ok(job.in_progress()),
         };
 
-        let tenant_id = request.tenant_id.clone();
-        let trace_id = request.trace_id.clone();
-        let parent_span = traceparent::current();
-
-        // Diesel blocks, so this runs on another thread, once the tenant's limits allow it.
+        // Diesel blocks, so the job runs on another thread. It keeps running if the client
+        // disconnects, so that thread must own the permit.
+        let tenant_id = job.request.tenant_id.clone();
+        let trace_id = job.request.trace_id.clone();
         let committed = self.write(&tenant_id, move |db| {
-            let outcome = traced(&request, parent_span.as_deref(), || {
-                with_retries(db, &request, transaction)
-            })?;
-
-            // The transaction keeps running if the client disconnects, so it must own the permit.
-            Ok((outcome, permit, request.fingerprint))
+            let outcome = job.run(db)?;
+            Ok((outcome, permit, job.request.fingerprint))
         });
         let (outcome, permit, fingerprint) =
             committed.await.map_err(|error| error.problem(&trace_id))?;
 
         permit.release(fingerprint, &outcome);
+        self.wake_relay_if_needed(&outcome);
         Ok(outcome)
     }
 
     /// Authorises the caller, parses the payload and derives the fingerprint and operation ID. This
     /// writes nothing, so an error doesn't use up the key.
-    async fn prepare<C: Command>(
+    async fn prepare<C: Command + Clone>(
         &self,
         caller: &Principal,
         key: &IdempotencyKey,
         request: CommandRequest,
-    ) -> Result<Prepared<C>, Problem> {
+    ) -> Result<Job, Problem> {
         let wait = request.wait.unwrap_or(self.wait_limit).min(self.wait_limit);
         let deadline = Instant::now() + wait;
         let trace_id = request.trace_id.clone();
@@ -213,10 +162,7 @@ impl Service {
             deadline,
             retention: self.retention,
         };
-        Ok(Prepared {
-            request: context,
-            command: parsed.command,
-        })
+        Ok(Job::new(context, parsed.command, Arc::clone(&self.erps)))
     }
 
     /// Waits until no other request in this process holds the key, or its holder has the response.
@@ -265,69 +211,5 @@ impl Service {
     ) -> Result<T, DbError> {
         let _slot = self.limits.of(tenant_id).database_slot().await?;
         self.pool.run(work).await
-    }
-}
-
-/// Runs a transaction in a span, which becomes the parent of the messages that it enqueues.
-fn traced(
-    request: &RequestContext,
-    parent: Option<&str>,
-    transaction: impl FnOnce() -> Result<Outcome, DbError>,
-) -> Result<Outcome, DbError> {
-    let mut span = Span::start("transaction", SpanKind::Internal, &request.trace_id, parent);
-    span.rename(format_args!("transaction {}", request.command));
-    span.set("orders.tenant", &request.tenant_id);
-    span.set("orders.operation_id", &request.operation_id);
-
-    let result = traceparent::sync_scope(span.traceparent(), transaction);
-    if result.as_ref().is_err_and(DbError::is_failure) {
-        span.fail("database error");
-    }
-    result
-}
-
-/// Runs a transaction, retrying it if it loses a race. The last argument to `transaction` is
-/// [`Tx::already_exists`].
-fn with_retries(
-    db: &mut Db,
-    request: &RequestContext,
-    transaction: impl Fn(&mut Db, &RequestContext, bool) -> Result<Outcome, DbError>,
-) -> Result<Outcome, DbError> {
-    let mut already_exists = false;
-    let mut tries = 0;
-
-    loop {
-        let mut result = transaction(db, request, already_exists);
-        tries += 1;
-        let may_retry = tries < MAX_TRIES;
-
-        // A key that's past its retention is free again, even if the cleaner hasn't deleted it yet.
-        // If deleting it fails, that error replaces `ClaimStale`.
-        if matches!(result, Err(DbError::ClaimStale)) {
-            result = key_expiry::delete_expired_key(db, request).and(result);
-        }
-
-        match result {
-            // A request with a different key created the same resource. The next attempt looks it
-            // up.
-            Err(DbError::AlreadyExists(_)) if may_retry => already_exists = true,
-
-            Err(DbError::Serialization(_) | DbError::ClaimStale) if may_retry => {}
-
-            // We timed out waiting for the key. If other keys can be claimed, the database is
-            // healthy, which means that a concurrent request holds this one.
-            Err(DbError::ClaimHeld) if claim::trial_write(db, &request.tenant_id).is_ok() => {
-                return Ok(in_progress(request));
-            }
-
-            result => return result,
-        }
-    }
-}
-
-/// The outcome of a request that timed out waiting for another one with the same key.
-fn in_progress(request: &RequestContext) -> Outcome {
-    Outcome::InProgress {
-        operation_id: request.operation_id.clone(),
     }
 }

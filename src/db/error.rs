@@ -35,6 +35,10 @@ pub enum DbError {
     /// The command can't run yet. It was rolled back with its claim, so the key is still free.
     #[error("the command can't run yet: {}", .0.detail)]
     RetryLater(Box<Problem>),
+    /// The command rejected the request, and its writes were rolled back with its claim. The
+    /// rejection is yet to be stored.
+    #[error("the command was rejected: {}", .0.detail)]
+    Rejected(Box<Problem>),
     /// A unique violation: a concurrent transaction committed the row first. A retry will find it.
     #[error("unique violation: {0}")]
     AlreadyExists(String),
@@ -151,7 +155,7 @@ impl DbError {
             DbError::NoResponse => unavailable(
                 "The database is not responding, so the outcome is not known. Retry with the same key.",
             ),
-            DbError::AlreadyExists(_) | DbError::Bug(_) => {
+            DbError::AlreadyExists(_) | DbError::Rejected(_) | DbError::Bug(_) => {
                 Problem::new(Code::InternalError, "An unexpected error occurred.")
             }
         }

@@ -23,7 +23,8 @@ pub struct Tx<'a> {
     pub request: &'a RequestContext,
     /// The database time of the claim, used as the timestamp for every row that the command writes.
     pub now: Timestamp,
-    /// The current lock timeout. It starts as the client's wait for its key, which may be zero.
+    /// The lock timeout is at least this. It starts as the client's remaining wait for its key,
+    /// which may be zero.
     pub lock_wait: Duration,
     /// `false` only after `erp set --kind none`, in which case no ERP messages are written. It's
     /// `true` for a tenant that has no ERP connection yet, whose messages wait in the outbox.

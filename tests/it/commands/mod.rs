@@ -12,6 +12,7 @@ mod orders_put;
 pub mod payments;
 mod refunds;
 mod rejected_money;
+mod rejections;
 pub mod reservations;
 mod resolution;
 mod round_trips;
