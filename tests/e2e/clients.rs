@@ -250,6 +250,26 @@ fn deletes_an_expired_order_only_if_it_exists(start: &'static [&'static str]) {
     }
 }
 
+fn keeps_the_key_after_a_conflict(start: &'static [&'static str]) {
+    let database = Database::empty(Dialect::Sqlite);
+    let service = Process::serve(database.url(), &[]);
+    let client = Client {
+        start,
+        folder: tempfile::tempdir().expect("a directory for the intents"),
+        url: format!("http://{}", service.address()),
+        key: new_key(&database),
+    };
+
+    // As if the shop had changed the order between two attempts.
+    let (key, _) = client.send(ORDER, PATIENT);
+    let intent = client.folder.path().join(&key).with_extension("json");
+    fs::write(intent, NAMED).expect("it is writable");
+    let (_, summary) = client.send("", PATIENT);
+
+    assert!(summary.starts_with("pending: 409 "), "{summary}");
+    assert_eq!((client.waiting(), database.count("orders")), (vec![key], 1));
+}
+
 mod python {
     use super::{Dialect, PYTHON, db_test};
 
@@ -266,6 +286,11 @@ mod python {
     #[test]
     fn an_expired_rejection_costs_no_order() {
         super::deletes_an_expired_order_only_if_it_exists(PYTHON);
+    }
+
+    #[test]
+    fn a_conflict_gets_no_new_key() {
+        super::keeps_the_key_after_a_conflict(PYTHON);
     }
 }
 
@@ -285,6 +310,11 @@ mod typescript {
     #[test]
     fn an_expired_rejection_costs_no_order() {
         super::deletes_an_expired_order_only_if_it_exists(TYPESCRIPT);
+    }
+
+    #[test]
+    fn a_conflict_gets_no_new_key() {
+        super::keeps_the_key_after_a_conflict(TYPESCRIPT);
     }
 }
 

@@ -3,9 +3,12 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use order_service::connections::shop::WEBHOOK_PREFIX;
+use support::db_test;
 use support::nginx::Nginx;
+use support::orders::smallest;
 use support::ports::free_port;
 use support::raw::{RawConnection, RawResponse};
+use support::world::World;
 
 /// Announces a body of this length without sending it, and returns the response's status.
 fn post(address: SocketAddr, path: &str, length: usize) -> Option<u16> {
@@ -29,6 +32,21 @@ fn get(address: SocketAddr, path: &str) -> RawResponse {
 
 fn in_front_of_a_stopped_service() -> Nginx {
     Nginx::start(&[SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()))])
+}
+
+#[db_test(either)]
+async fn a_retry_through_the_proxy_is_replayed_needs_nginx(world: World) {
+    let nginx = Nginx::start(&[world.address()]);
+    let shop = world.shop().at(nginx.address());
+
+    for is_replay in ["false", "true"] {
+        let response = shop
+            .post("/v1/orders", "key", &smallest())
+            .await
+            .expect(201);
+        assert_eq!(response.header("idempotent-replayed"), Some(is_replay));
+    }
+    assert_eq!(world.count("orders"), 1);
 }
 
 /// A client follows a redirect with a GET, and would take the list of orders for a success.
