@@ -22,7 +22,7 @@ run: ## build and serve on http://127.0.0.1:8080, with a SQLite database
 
 example: ## serve examples/minimal, with Swagger UI on http://127.0.0.1:8100/docs/ (option: DATABASE=postgres://...)
 	@sh tests/tools/need-openssl.sh
-	$(CARGO) run --locked --bin minimal -- 127.0.0.1:8100 '$(or $(DATABASE),$(TARGET)/minimal.db)'
+	$(CARGO) run --locked --bin minimal -- 127.0.0.1:8100 '$(or $(DATABASE),$(TARGET)/example.db)'
 
 test: ## run the tests and a short chaos run (as root, installs Python 3 and PostgreSQL; MATRIX=1: the full run, as in CI, with PgBouncer, pgloader, nginx)
 	@sh tests/tools/need-openssl.sh

@@ -48,7 +48,7 @@ fn sections_to_follow(page: &str) -> Option<Sections> {
         ])),
         "guides/mail.md" => Some(Sections::Only(&["Send an email"])),
         // These need WooCommerce, Odoo, ERPNext, the reader's own service or the minimal example,
-        // which `tests/minimal` covers.
+        // which `tests/adoption` and `tests/minimal` cover.
         "guides/woocommerce-to-odoo.md"
         | "../examples/erpnext/README.md"
         | "adopting.md"

@@ -3,13 +3,13 @@
 //! Run these tests from the root of the repository, where Cargo also builds the example:
 //! `cargo test --test minimal`.
 
+mod delivery;
+mod example;
+mod worker;
+
 use std::cell::RefCell;
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta};
 use clap::Parser;
@@ -18,19 +18,16 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use support::database::{Database, Dialect};
 use support::db_test;
-use support::http::{Caller, Response, send};
+use support::http::{Response, send};
 use support::ports::free_port;
 use support::repository;
 use support::transaction::{OpenTransaction, until_waiting};
-use support::wait::eventually;
+use support::wait::{self, eventually};
 use tokio::task::JoinHandle;
 
-const ORDERS: &str = "/v1/orders";
+use example::{Example, LIMIT, ORDERS, order};
 
-/// Ends a test that hangs.
-const LIMIT: Duration = Duration::from_mins(3);
-
-/// The default of r2d2.
+/// The size of the example's pool.
 const POOL_SIZE: i64 = 10;
 
 const END_THE_TTL: &str = "UPDATE operations SET response_expires_at = '2000-01-01 00:00:00'";
@@ -70,7 +67,7 @@ async fn two_instances_pass_every_rule_that_applies(dialect: Dialect) {
 
     for finding in &report.findings {
         let expected: &[Verdict] = match finding.id {
-            // This rule needs a second command. A unit test of the fingerprint stands in for it.
+            // This rule needs a second command, which `tests/adoption` has.
             "path-scope" => &[Verdict::NotTested],
             // Like the service, the example returns 409 where the IETF draft has 422.
             "mismatch-status" => &[Verdict::Note],
@@ -284,9 +281,8 @@ async fn only_its_client_sees_an_operation(dialect: Dialect) {
     let example = Example::start(database);
     let created = example.create("key", &order("ABC", 2)).await.expect(201);
 
-    let operation = example.follow(&created).await.expect(200).json();
+    let operation = example.until_delivered(&created).await;
     assert_eq!(operation["operationId"], created.json()["operationId"]);
-    assert_eq!(operation["status"], "succeeded");
     assert_eq!(operation["response"], created.json());
 
     let path = created.header("location").expect("a 201 has a location");
@@ -301,23 +297,24 @@ async fn a_key_is_spent_from_its_ttl_until_its_retention_ends(dialect: Dialect) 
     let example = Example::start(database);
     let created = example.create("key", &order("ABC", 2)).await.expect(201);
 
-    // The spec promises these two periods.
-    let operation = example.follow(&created).await.json();
+    // The spec promises these two periods, which start with the delivery.
+    let operation = example.until_delivered(&created).await;
     let [created_at, expires_at] = ["createdAt", "expiresAt"].map(|field| {
         let text = operation[field].as_str().expect("a text");
         DateTime::parse_from_rfc3339(text).expect("a timestamp")
     });
-    assert_eq!(expires_at - created_at, TimeDelta::days(7));
+    let delivered_at = expires_at - TimeDelta::days(7);
+    assert!(created_at <= delivered_at && delivered_at <= wait::now());
 
+    let replay = example.create("key", &order("ABC", 2)).await;
     let http_date = expires_at.format("%a, %d %b %Y %T GMT").to_string();
-    assert_eq!(created.header("idempotency-expires"), Some(&*http_date));
+    assert_eq!(replay.header("idempotency-expires"), Some(&*http_date));
 
-    let retention_ends = match database.dialect() {
-        Dialect::Sqlite => "datetime(created_at, '+400 days')",
-        Dialect::Postgres => "created_at + interval '400 days'",
+    let retained = match database.dialect() {
+        Dialect::Sqlite => "datetime(key_expires_at) = datetime(response_expires_at, '+393 days')",
+        Dialect::Postgres => "key_expires_at = response_expires_at + interval '393 days'",
     };
-    let retained = format!("operations WHERE key_expires_at = {retention_ends}");
-    assert_eq!(database.count(&retained), 1);
+    assert_eq!(database.count(&format!("operations WHERE {retained}")), 1);
 
     database.execute(END_THE_TTL);
     let late = example.create("key", &order("ABC", 2)).await.expect(409);
@@ -341,7 +338,8 @@ async fn the_cleanup_deletes_only_what_has_expired(dialect: Dialect) {
     let database = &Database::empty(dialect);
     let example = Example::start(database);
     for key in ["fresh", "spent", "old"] {
-        example.create(key, &order("ABC", 2)).await.expect(201);
+        let created = example.create(key, &order("ABC", 2)).await.expect(201);
+        example.until_delivered(&created).await;
     }
     drop(example);
     database.execute(&format!("{END_THE_TTL} WHERE idempotency_key <> 'fresh'"));
@@ -428,18 +426,21 @@ fn the_example_uses_nothing_else_of_the_repository() {
     }
 }
 
-fn order(sku: &str, quantity: i32) -> Value {
-    json!({"customerId": "cus_123", "currency": "EUR", "items": [{"sku": sku, "qty": quantity}]})
-}
-
 #[track_caller]
 fn assert_replays(replay: &Response, first: &Response) {
     assert_eq!(replay.header("idempotent-replayed"), Some("true"));
     assert_eq!((replay.status, replay.text()), (first.status, first.text()));
 
-    for name in ["content-type", "location", "idempotency-expires"] {
+    for name in ["content-type", "location"] {
         assert_eq!(replay.header(name), first.header(name), "{name}");
     }
+
+    // The TTL of an order starts with its delivery, which may have come between the two.
+    let [first_expiry, expiry] = [first, replay].map(|response| {
+        let date = response.header("idempotency-expires").expect("it's sent");
+        DateTime::parse_from_rfc2822(date).expect("an HTTP date")
+    });
+    assert!(expiry == first_expiry || (first.status == 201 && expiry > first_expiry));
 }
 
 fn hook<'a>(action: impl Fn() + 'a) -> Hook<'a> {
@@ -447,76 +448,6 @@ fn hook<'a>(action: impl Fn() + 'a) -> Hook<'a> {
         action();
         Ok(String::new())
     })
-}
-
-/// The example in its own process, which gets SIGKILL when this is dropped.
-struct Example {
-    process: Child,
-    address: SocketAddr,
-}
-
-impl Example {
-    fn start(database: &Database) -> Self {
-        Self::start_at(SocketAddr::from(([127, 0, 0, 1], 0)), database)
-    }
-
-    /// Returns once the example listens.
-    fn start_at(address: SocketAddr, database: &Database) -> Self {
-        let mut process = Command::new(binary())
-            .arg(address.to_string())
-            .arg(database.url().trim_start_matches("sqlite://"))
-            .env("RUST_LOG", "warn")
-            .stdout(Stdio::piped())
-            .spawn()
-            .expect("`cargo test --test minimal` in the repository's root builds the example");
-
-        let mut line = String::new();
-        let mut output = BufReader::new(process.stdout.take().expect("the output is piped"));
-        output.read_line(&mut line).expect("the output is text");
-        let address = line.split('/').nth(2).expect("the example prints its URL");
-
-        Self {
-            process,
-            address: address.parse().expect("the URL has an address"),
-        }
-    }
-
-    fn client(&self, name: &str) -> Caller {
-        Caller::new(self.address, Some(format!("{name}-token")))
-    }
-
-    /// Alice's request for an order, not sent yet.
-    fn request(&self, key: &str, body: &Value) -> reqwest::RequestBuilder {
-        self.client("alice")
-            .command(Method::POST, ORDERS, key, body)
-    }
-
-    async fn create(&self, key: &str, body: &Value) -> Response {
-        send(self.request(key, body)).await
-    }
-
-    /// Gets the operation to which a response links.
-    async fn follow(&self, response: &Response) -> Response {
-        let body = response.json();
-        let path = body["links"]["operation"].as_str().expect("a link");
-        self.client("alice").get(path).await
-    }
-}
-
-impl Drop for Example {
-    fn drop(&mut self) {
-        self.process.kill().expect("the process is ours");
-        self.process.wait().expect("the process is ours");
-    }
-}
-
-/// The example's own program, which is `target/debug/minimal` for a test below `target/debug`.
-fn binary() -> PathBuf {
-    let test = std::env::current_exe().expect("the test has a path");
-    test.ancestors()
-        .map(|directory| directory.join("minimal"))
-        .find(|program| program.is_file())
-        .expect("`cargo test --test minimal` builds the example")
 }
 
 /// Stops an order for `RARE` at the stock, after it has claimed its key and inserted the order.

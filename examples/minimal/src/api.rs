@@ -1,4 +1,4 @@
-//! The two routes. Their doc comments and attributes become the OpenAPI spec.
+//! The routes. Their doc comments and attributes become the OpenAPI spec.
 
 use actix_web::error::JsonPayloadError;
 use actix_web::http::StatusCode;
@@ -6,13 +6,15 @@ use actix_web::web::{self, Data, Json, JsonConfig, Path, ServiceConfig};
 use actix_web::{HttpRequest, HttpResponse, ResponseError, get, post};
 use chrono::{DateTime, Utc};
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use crate::auth::Client;
-use crate::db::{self, Pool};
-use crate::idempotency::{self, Operation, Outcome, Request, Response};
+use crate::db::{self, Db, Pool};
+use crate::erp::{self, SalesOrder};
+use crate::idempotency::{self, Claim, Operation, Outcome, Request, Response};
 use crate::orders::{self, NewOrder};
+use crate::outbox;
 use crate::problem::{Code, Links, Problem};
 
 /// Registers the routes, and converts the framework's own errors to the same format as ours.
@@ -22,6 +24,7 @@ pub fn configure(config: &mut ServiceConfig) {
     config
         .service(create_order)
         .service(get_operation)
+        .service(list_sales_orders)
         .app_data(json)
         .default_service(web::to(route_not_found));
 }
@@ -35,8 +38,21 @@ pub fn configure(config: &mut ServiceConfig) {
 /// - After that, and within the key retention of 400 days, it gets 409 `IdempotencyKeyExpired`.
 /// - A different payload gets 409 `IdempotencyKeyConflict` for as long as the key is retained.
 ///
-/// Field order and whitespace are ignored when payloads are compared. Rejections are stored just
-/// like successes, so send a corrected order with a new key.
+/// Both periods start when the operation is final. Field order and whitespace are ignored when
+/// payloads are compared. Rejections are stored just like successes, so send a corrected order with
+/// a new key.
+///
+/// The order goes to the ERP in the background, so poll `links.operation` for the result. To make
+/// the ERP misbehave, order one of these SKUs:
+///
+/// | SKU | The ERP |
+/// |---|---|
+/// | `LOST` | Saves the order, but its response is lost |
+/// | `LATE` | Doesn't respond, and saves the order 25 seconds later |
+/// | `TOO_LATE` | Does the same after 2 minutes, which causes a duplicate |
+/// | `DROPPED` | Never gets the first request |
+/// | `REJECT` | Rejects the order |
+/// | `DOWN` | Refuses every connection |
 #[utoipa::path(
     post,
     path = "/v1/orders",
@@ -104,27 +120,51 @@ async fn create_order(
 
     db::run(&pool, move |db| {
         idempotency::run(db, &request, |db, claim| {
-            // Validate after claiming the key, so that validation errors are stored too.
-            let order = NewOrder::parse(body)?;
-            let order_id = orders::create(db, client.id, &order, claim.created_at)?;
-
-            let accepted = OrderAccepted {
-                status: "accepted",
-                order_id: &order_id,
-                operation_id: &claim.id,
-                links: Links::to_operation(&claim.id),
-            };
-            Response::success(StatusCode::CREATED, &order_id, &accepted)
+            accept_order(db, claim, &client, body).map_err(|error| error.with_operation(&claim.id))
         })
     })
     .await
 }
 
+/// The command. It runs in the transaction that has claimed the key.
+fn accept_order(
+    db: &mut Db,
+    claim: &Claim,
+    client: &Client,
+    body: Value,
+) -> Result<Response, Problem> {
+    // Validate after claiming the key, so that validation errors are stored too.
+    let order = NewOrder::parse(body)?;
+    let order_id = orders::create(db, client.id, &order, claim.created_at)?;
+
+    // A call to the ERP couldn't be rolled back, so leave a message for the worker instead.
+    outbox::enqueue(db, claim, &order_id, &json!(order))?;
+
+    let links = Links::to_operation(&claim.id);
+    let location = links.operation.clone();
+    let accepted = OrderAccepted {
+        status: "accepted",
+        order_id: &order_id,
+        operation_id: &claim.id,
+        links,
+    };
+    let response = Response::success(StatusCode::CREATED, &order_id, &json!(accepted));
+    Ok(response.with_location(location).pending())
+}
+
 /// Get an operation
 ///
-/// Returns the result of a request. A client can see only its own operations, from when they commit
-/// until the key retention ends. If you never received the operation ID, resend the request with
-/// the same key instead.
+/// Returns the progress of a request, including its delivery to the ERP.
+///
+/// | `status` | Meaning | What to do |
+/// |---|---|---|
+/// | `processing` | The order is on its way to the ERP | Poll again in a second |
+/// | `succeeded` | The ERP has the order. This is final | Nothing |
+/// | `failed` | We or the ERP rejected the order. This is final | Correct it, and use a new key |
+/// | `unresolved` | We've stopped sending, and the ERP may have the order | Alert a person, and keep polling. Never order again |
+///
+/// A client can see only its own operations, from when they commit until the key retention ends. If
+/// you never received the operation ID, resend the request with the same key instead.
 #[utoipa::path(
     get,
     path = "/v1/operations/{id}",
@@ -147,7 +187,7 @@ async fn get_operation(
     pool: Data<Pool>,
     id: Path<String>,
 ) -> Result<Json<OperationView>, Problem> {
-    let found = db::run(&pool, move |db| idempotency::find(db, client.id, &id)).await?;
+    let found = db::run(&pool, move |db| Ok(idempotency::find(db, client.id, &id)?)).await?;
 
     let Some(operation) = found else {
         let detail = "You have no operation with this ID.";
@@ -155,6 +195,20 @@ async fn get_operation(
     };
 
     Ok(Json(OperationView::new(operation)?))
+}
+
+/// List the ERP's sales orders
+///
+/// Shows the latest 100 sales orders in the demo ERP, so that you can look for duplicates.
+#[utoipa::path(
+    get,
+    path = "/erp/sales-orders",
+    tag = "erp",
+    responses((status = 200, description = "The newest comes first.", body = [SalesOrder])),
+)]
+#[get("/erp/sales-orders")]
+async fn list_sales_orders(_: Client, pool: Data<Pool>) -> Result<Json<Vec<SalesOrder>>, Problem> {
+    db::run(&pool, |db| Ok(Json(erp::latest(db)?))).await
 }
 
 /// The order was created.
@@ -173,7 +227,13 @@ struct OrderAccepted<'a> {
 #[serde(rename_all = "camelCase")]
 struct OperationView {
     operation_id: String,
-    status: OperationStatus,
+    #[schema(
+        pattern = "^(processing|succeeded|failed|unresolved)$",
+        example = "processing"
+    )]
+    status: String,
+    /// The latest news of the delivery, for a person to read.
+    detail: Option<String>,
     /// The ID of the created order, or null if the request was rejected. It's still available after
     /// the response TTL.
     order_id: Option<String>,
@@ -182,35 +242,23 @@ struct OperationView {
     response: Option<Value>,
     #[schema(value_type = String, format = DateTime)]
     created_at: DateTime<Utc>,
-    /// When the stored response expires.
-    #[schema(value_type = String, format = DateTime)]
-    expires_at: DateTime<Utc>,
-}
-
-/// Both states are final, because an operation commits together with its result.
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "camelCase")]
-enum OperationStatus {
-    Succeeded,
-    Failed,
+    /// When the stored response expires, or null until the status is final.
+    #[schema(value_type = Option<String>, format = DateTime)]
+    expires_at: Option<DateTime<Utc>>,
 }
 
 impl OperationView {
     fn new(operation: Operation) -> serde_json::Result<Self> {
-        let status = if operation.status().is_success() {
-            OperationStatus::Succeeded
-        } else {
-            OperationStatus::Failed
-        };
         let body = operation.response_body.as_deref();
 
         Ok(Self {
             operation_id: operation.id,
-            status,
+            status: operation.status,
+            detail: operation.detail,
             order_id: operation.resource_id,
             response: body.map(serde_json::from_str).transpose()?,
             created_at: operation.created_at.and_utc(),
-            expires_at: operation.response_expires_at.and_utc(),
+            expires_at: operation.response_expires_at.map(|end| end.and_utc()),
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Connections, migrations and locks: everything that differs between SQLite and PostgreSQL.
+//! The connection pool and the migrations, for either database.
 
 use std::error::Error;
 
@@ -7,25 +7,15 @@ use chrono::NaiveDateTime;
 use diesel::connection::SimpleConnection;
 use diesel::prelude::*;
 use diesel::r2d2::R2D2Connection;
-use diesel::result::Error::DatabaseError;
-use diesel::sql_types::BigInt;
 use diesel_migrations::{EmbeddedMigrations, MigrationHarness, embed_migrations};
 
+use crate::idempotency::{Claim, Dialect, Request};
 use crate::problem::Problem;
 
 const POSTGRES_MIGRATIONS: EmbeddedMigrations = embed_migrations!("migrations/postgres");
 const SQLITE_MIGRATIONS: EmbeddedMigrations = embed_migrations!("migrations/sqlite");
 
 const POSTGRES_SETTINGS: &str = "SET client_min_messages = warning";
-
-const POSTGRES_TRANSACTION_SETTINGS: &str = "
-    -- At a stricter level, concurrent requests would fail with serialization errors.
-    SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
-    -- Requests that wait for one locked row must not tie up the whole pool.
-    SET LOCAL lock_timeout = '1s';
-    -- A frozen process must not keep its keys in progress for ever.
-    SET LOCAL idle_in_transaction_session_timeout = '30s';
-";
 
 const SQLITE_SETTINGS: &str = "
     -- Writers wait for each other, readers wait for nobody, and a commit survives a power cut.
@@ -43,13 +33,41 @@ pub enum Db {
     Sqlite(SqliteConnection),
 }
 
+impl Db {
+    fn dialect(&mut self) -> &mut dyn Dialect {
+        match self {
+            Self::Postgres(db) => db,
+            Self::Sqlite(db) => db,
+        }
+    }
+}
+
+impl Dialect for Db {
+    fn configure_transaction(&mut self) -> QueryResult<()> {
+        self.dialect().configure_transaction()
+    }
+
+    fn now(&mut self) -> QueryResult<NaiveDateTime> {
+        self.dialect().now()
+    }
+
+    fn try_lock(&mut self, id: i64) -> QueryResult<bool> {
+        self.dialect().try_lock(id)
+    }
+
+    fn try_insert(&mut self, request: &Request, claim: &Claim) -> QueryResult<bool> {
+        self.dialect().try_insert(request, claim)
+    }
+}
+
 pub type Pool = r2d2::Pool<Connector>;
 
-/// Applies pending migrations and opens the pool. `url` can also be the path of a SQLite file.
-pub fn open(url: String) -> Result<Pool, Box<dyn Error + Send + Sync>> {
-    migrate(&mut connect(&url)?)?;
+/// Applies pending migrations and opens a pool. `url` can also be the path of a SQLite file.
+pub fn open(url: &str, size: u32) -> Result<Pool, Box<dyn Error + Send + Sync>> {
+    migrate(&mut connect(url)?)?;
 
-    Ok(Pool::new(Connector { url })?)
+    let url = url.to_owned();
+    Ok(Pool::builder().max_size(size).build(Connector { url })?)
 }
 
 /// Runs `work` on a blocking thread. It runs to completion even if the client disconnects.
@@ -64,46 +82,6 @@ pub async fn run<T: Send + 'static>(
         work(&mut db)
     });
     task.await.map_err(Problem::internal)?
-}
-
-/// Sets the isolation level and timeouts for a transaction that has just begun.
-///
-/// Setting them per transaction means that they work behind a connection pooler and don't affect
-/// the rest of your application. SQLite has a single writer, and `busy_timeout` limits the wait for
-/// it.
-pub fn configure_transaction(db: &mut Db) -> QueryResult<()> {
-    match db {
-        Db::Postgres(db) => db.batch_execute(POSTGRES_TRANSACTION_SETTINGS),
-        Db::Sqlite(_) => Ok(()),
-    }
-}
-
-/// The current time in UTC. It comes from the database so that all processes use the same clock.
-pub fn now(db: &mut Db) -> QueryResult<NaiveDateTime> {
-    diesel::select(diesel::dsl::now).get_result(db)
-}
-
-define_sql_function!(fn pg_try_advisory_xact_lock(id: BigInt) -> Bool);
-
-/// Locks `id` until the transaction ends. Returns `false` if another transaction holds the lock.
-///
-/// PostgreSQL answers immediately. SQLite has one write lock for all IDs and waits up to
-/// `busy_timeout` for it, provided that this is the transaction's first statement.
-pub fn try_lock(db: &mut Db, id: i64) -> QueryResult<bool> {
-    match db {
-        Db::Postgres(db) => diesel::select(pg_try_advisory_xact_lock(id)).get_result(db),
-        Db::Sqlite(db) => try_write_lock(db),
-    }
-}
-
-fn try_write_lock(db: &mut SqliteConnection) -> QueryResult<bool> {
-    // Any write takes the lock, even one that changes nothing.
-    match diesel::sql_query("DELETE FROM operations WHERE false").execute(db) {
-        Ok(_) => Ok(true),
-        // Diesel doesn't expose the SQLITE_BUSY code, so match its fixed message instead.
-        Err(DatabaseError(_, error)) if error.message() == "database is locked" => Ok(false),
-        Err(error) => Err(error),
-    }
 }
 
 /// Runs the migrations under a lock, so that processes starting at the same time take turns.

@@ -13,11 +13,11 @@ use utoipa_swagger_ui::{Config, SwaggerUi};
                        same `Idempotency-Key` and payload gets the first response again. The same \
                        key with a different payload gets 409 `IdempotencyKeyConflict`.\n\n\
                        To try it, choose **Authorize** and enter `alice-token`, then create an \
-                       order twice with the same key.",
+                       order twice with the same key, and poll its operation.",
     ),
     // Swagger UI shows the routes in the order of their tags.
-    tags((name = "orders"), (name = "operations")),
-    paths(crate::api::create_order, crate::api::get_operation),
+    tags((name = "orders"), (name = "operations"), (name = "erp")),
+    paths(crate::api::create_order, crate::api::get_operation, crate::api::list_sales_orders),
     modifiers(&BearerToken),
     security(("token" = [])),
 )]

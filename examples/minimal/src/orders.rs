@@ -2,7 +2,7 @@
 
 use chrono::NaiveDateTime;
 use diesel::prelude::*;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -10,13 +10,14 @@ use uuid::Uuid;
 use crate::db::Db;
 use crate::problem::{Code, Problem};
 use crate::schema::{order_lines, orders, stock};
+use crate::worker::Verdict;
 
 const MAX_ITEMS: usize = 100;
 const MAX_QUANTITY: i32 = 10_000;
 const MAX_ID_LENGTH: usize = 64;
 
 /// An order, as submitted by the client.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct NewOrder {
     #[schema(example = "cus_123", min_length = 1, max_length = 64)]
@@ -28,7 +29,7 @@ pub struct NewOrder {
 }
 
 /// One line of an order.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct Item {
     /// Only one unit of `RARE` is in stock. Every other SKU is unlimited.
@@ -64,6 +65,10 @@ impl NewOrder {
         }
 
         Ok(order)
+    }
+
+    pub fn has_sku(&self, sku: &str) -> bool {
+        self.items.iter().any(|item| item.sku == sku)
     }
 }
 
@@ -120,6 +125,35 @@ fn take_from_stock(db: &mut Db, items: &[Item]) -> Result<(), Problem> {
             let detail = format!("There is not enough of {} in stock.", item.sku);
             return Err(Problem::new(Code::InsufficientStock, detail));
         }
+    }
+
+    Ok(())
+}
+
+/// Saves the ERP's ID of an accepted order, or returns the stock of a rejected one.
+pub fn apply_verdict(db: &mut Db, order_id: &str, verdict: &Verdict) -> QueryResult<()> {
+    match verdict {
+        Verdict::Accepted { erp_id } => diesel::update(orders::table.find(order_id))
+            .set(orders::erp_id.eq(erp_id))
+            .execute(db)
+            .map(drop),
+        Verdict::Rejected { .. } => return_to_stock(db, order_id),
+    }
+}
+
+fn return_to_stock(db: &mut Db, order_id: &str) -> QueryResult<()> {
+    let mut lines: Vec<(String, i32)> = order_lines::table
+        .filter(order_lines::order_id.eq(order_id))
+        .select((order_lines::sku, order_lines::quantity))
+        .load(db)?;
+
+    // As in `take_from_stock`, to avoid a deadlock.
+    lines.sort();
+
+    for (sku, quantity) in lines {
+        diesel::update(stock::table.find(sku))
+            .set(stock::available.eq(stock::available + quantity))
+            .execute(db)?;
     }
 
     Ok(())

@@ -8,7 +8,7 @@ use actix_web::{HttpResponse, ResponseError};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-pub const CONTENT_TYPE: &str = "application/problem+json";
+use crate::idempotency::KeyError;
 
 /// What went wrong. Clients should branch on this code, never on the accompanying text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -117,7 +117,7 @@ impl ResponseError for Problem {
 
     fn error_response(&self) -> HttpResponse {
         let mut response = HttpResponse::build(self.status_code());
-        response.content_type(CONTENT_TYPE);
+        response.content_type("application/problem+json");
 
         if let Code::IdempotencyKeyInProgress | Code::ServiceUnavailable = self.error {
             response.insert_header((RETRY_AFTER, "1"));
@@ -133,6 +133,24 @@ impl ResponseError for Problem {
 impl Display for Problem {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(&self.detail)
+    }
+}
+
+impl From<KeyError> for Problem {
+    fn from(error: KeyError) -> Self {
+        let problem = |code| Self::new(code, error.to_string());
+
+        match &error {
+            KeyError::Missing => problem(Code::IdempotencyKeyMissing),
+            KeyError::Invalid => problem(Code::IdempotencyKeyInvalid),
+            KeyError::InProgress => problem(Code::IdempotencyKeyInProgress),
+            KeyError::Conflict { operation_id } => {
+                problem(Code::IdempotencyKeyConflict).with_operation(operation_id)
+            }
+            KeyError::Expired { operation_id } => {
+                problem(Code::IdempotencyKeyExpired).with_operation(operation_id)
+            }
+        }
     }
 }
 

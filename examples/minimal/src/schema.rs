@@ -1,19 +1,4 @@
-//! The tables as Diesel sees them. The migrations explain the columns.
-
-diesel::table! {
-    operations (id) {
-        id -> Text,
-        client_id -> Text,
-        idempotency_key -> Text,
-        fingerprint -> Binary,
-        created_at -> Timestamp,
-        response_expires_at -> Timestamp,
-        key_expires_at -> Timestamp,
-        response_status -> Integer,
-        response_body -> Nullable<Text>,
-        resource_id -> Nullable<Text>,
-    }
-}
+//! The application's tables as Diesel sees them. The migrations explain the columns.
 
 diesel::table! {
     orders (id) {
@@ -22,6 +7,7 @@ diesel::table! {
         customer_id -> Text,
         currency -> Text,
         created_at -> Timestamp,
+        erp_id -> Nullable<Text>,
     }
 }
 
@@ -38,5 +24,13 @@ diesel::table! {
     stock (sku) {
         sku -> Text,
         available -> Integer,
+    }
+}
+
+diesel::table! {
+    erp_sales_orders (number) {
+        number -> Integer,
+        reference -> Text,
+        commits_at -> Timestamp,
     }
 }
