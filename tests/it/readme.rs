@@ -51,6 +51,28 @@ fn readme_links_to_the_files_that_have_the_handlers_and_main() {
     }
 }
 
+/// The links to the code are checked with all others.
+#[test]
+fn every_requirement_links_to_a_test_that_exists() {
+    let page = include_str!("../../docs/how-it-works.md");
+    let requirements = between(page, "| Requirement |", "### Where we differ");
+    let link = Regex::new(r"\[`(\w+)`\]\(\.\./(tests/.+?)\)").expect("the pattern is valid");
+
+    let is_requirement = |line: &&str| line.starts_with("| ") && line.contains("](");
+    let rows: Vec<&str> = requirements.lines().filter(is_requirement).collect();
+    assert!(rows.len() > 30, "only {} rows were found", rows.len());
+
+    for row in rows {
+        assert!(link.is_match(row), "no test: {row}");
+
+        for (_, [name, file]) in link.captures_iter(row).map(|found| found.extract()) {
+            let source = fs::read_to_string(support::repository::path(file)).expect(file);
+            let test = Regex::new(&format!(r"test.*\]\s+(async )?fn {name}\(")).expect(name);
+            assert!(test.is_match(&source), "{file} has no test {name}");
+        }
+    }
+}
+
 #[test]
 fn changelog_has_the_current_version() {
     let version = env!("CARGO_PKG_VERSION");

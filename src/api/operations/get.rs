@@ -19,6 +19,13 @@ use crate::problem::{Code, Problem};
 /// Returns the progress of a command, including its delivery to the ERP. A client can see only its
 /// own operations, unless it has the `operations:read` scope, which covers the whole tenant.
 ///
+/// | `status` | Meaning | What to do |
+/// |---|---|---|
+/// | `processing` | The command has committed, and its message is on its way | Poll again after `Retry-After` |
+/// | `succeeded` | The command took effect, and its message, if any, was delivered. This is final | Nothing |
+/// | `failed` | The command was rejected, or its message was rejected, withdrawn or abandoned. This is final | Read `error`. A retry with the same key changes nothing |
+/// | `unresolved` | The service has stopped sending and needs an operator. The ERP may have the message | Keep polling, less often. Never send the command with a new key |
+///
 /// Poll until `status` is final, or long-poll with `Prefer: wait=20`. This endpoint returns 404
 /// until the command has committed. If you get a 404, resend the command with the same idempotency
 /// key.
