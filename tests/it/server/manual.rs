@@ -160,9 +160,9 @@ fn a_release_has_every_page_the_man_pages_and_the_completions() {
 
 /// Cargo ignores `.cargo/config.toml` when it installs from a git URL.
 #[test]
-fn the_install_command_has_the_sqlite_flags_of_our_builds() {
+fn the_installation_page_has_the_sqlite_flags_of_our_builds() {
     let flags = |file| captures(r#"LIBSQLITE3_FLAGS ?= ?"(.+)""#, &read(file));
 
     assert_eq!(flags(".cargo/config.toml").len(), 1);
-    assert_eq!(flags("README.md"), flags(".cargo/config.toml"));
+    assert_eq!(flags("docs/installation.md"), flags(".cargo/config.toml"));
 }
