@@ -53,6 +53,7 @@ pub(crate) struct Account {
     pub(crate) id: i64,
     /// Odoo adds the account's number only for a user with full accounting rights.
     pub(crate) name: String,
+    pub(crate) number: Option<String>,
     /// The rates to which the chart ties the account. Empty if it has no default tax.
     pub(crate) rates: Vec<Decimal>,
     /// The ids of the default taxes that have those rates.
@@ -123,7 +124,7 @@ impl Account {
     pub(crate) fn nested_fields() -> Value {
         let mut tax = tax_fields();
         tax["type_tax_use"] = json!({});
-        json!({"display_name": {}, "tax_ids": {"fields": tax}})
+        json!({"display_name": {}, "code": {}, "tax_ids": {"fields": tax}})
     }
 
     fn read(record: &Json) -> Option<Account> {
@@ -133,9 +134,20 @@ impl Account {
         Some(Account {
             id: value::id(record, &["id"])?,
             name: shortened(record.text("display_name").unwrap_or_default()),
+            number: record.text("code").map(shortened),
             rates: rates_of(&sales_taxes).unwrap_or_default(),
             taxes: ids(&sales_taxes),
         })
+    }
+
+    /// Its number and its name, whatever rights the user has.
+    pub(crate) fn numbered_name(&self) -> String {
+        match &self.number {
+            Some(number) if self.name.split(' ').next() != Some(number) => {
+                format!("{number} {}", self.name)
+            }
+            _ => self.name.clone(),
+        }
     }
 
     /// Whether the chart states the account's taxes.
@@ -326,7 +338,27 @@ fn id_in_record_text(text: &str) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
-    use super::id_in_record_text;
+    use super::{Account, id_in_record_text};
+
+    #[test]
+    fn an_account_has_its_number_once() {
+        for (record, expected) in [
+            (r#""display_name": "Sales", "code": "8400""#, "8400 Sales"),
+            (
+                r#""display_name": "8400 Sales", "code": "8400""#,
+                "8400 Sales",
+            ),
+            (
+                r#""display_name": "19% Sales", "code": "19""#,
+                "19 19% Sales",
+            ),
+            (r#""display_name": "Sales", "code": false"#, "Sales"),
+        ] {
+            let record = model::json::parse(format!(r#"{{"id": 1, {record}}}"#).as_bytes());
+            let account = Account::read(&record.unwrap()).unwrap();
+            assert_eq!(account.numbered_name(), expected);
+        }
+    }
 
     #[test]
     fn a_record_in_a_result_is_read_from_its_text() {

@@ -155,7 +155,7 @@ pub struct Posting {
 /// A row of a [`Posting`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PostedRevenue {
-    /// The name of its account.
+    /// The number and the name of its account.
     pub account: String,
     /// The names of its taxes.
     pub tax: String,

@@ -176,7 +176,7 @@ impl OdooDocument {
         let rows = self.rows.iter().filter(|row| !row.net.is_zero());
         let revenue = rows.filter_map(|row| {
             Some(PostedRevenue {
-                account: row.revenue.account.as_ref()?.name.clone(),
+                account: row.revenue.account.as_ref()?.numbered_name(),
                 tax: row.revenue.tax_names.join(", "),
                 net: row.net,
             })

@@ -11,7 +11,7 @@ use crate::session::Session;
 type Fields = &'static [(&'static str, &'static str)];
 
 const REQUIRED: Fields = &[
-    ("account.account", "account_type tax_ids"),
+    ("account.account", "account_type code tax_ids"),
     (
         "account.fiscal.position",
         "auto_apply country_id name state_ids tax_ids vat_required zip_from",
