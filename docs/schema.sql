@@ -531,6 +531,7 @@ CREATE TABLE statement_cursors (
     created_order_id TEXT NOT NULL,
     changed_until    TIMESTAMP NOT NULL,
     changed_order_id TEXT NOT NULL,
+    rules            INTEGER NOT NULL DEFAULT 0,
     PRIMARY KEY (tenant_id)
 );
 
@@ -542,6 +543,7 @@ CREATE TABLE statement_orders (
     last_at   TIMESTAMP NOT NULL,
     shop      TEXT,
     erp       TEXT,
+    rules     INTEGER NOT NULL DEFAULT 0,
     PRIMARY KEY (tenant_id, order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
 CREATE INDEX statement_orders_by_period ON statement_orders (tenant_id, last_at, first_at, order_id)

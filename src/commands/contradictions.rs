@@ -4,19 +4,14 @@
 //! loads and a stored key replays, whatever they contain. What a connected shop or ERP
 //! [reports](super::from_shop) isn't checked, because nobody could send a correction.
 
-use chrono::{Datelike, TimeDelta};
 use model::body::{Violations, code};
 use model::money::{sum, tolerance_of_sum};
 use model::order::{Order, OrderLine, Tax};
+use model::time::is_impossible;
 use rust_decimal::Decimal;
 
 use crate::db::Timestamp;
 use crate::problem::Problem;
-
-/// Go and .NET send an unset time as the year 1, and other languages as 1970.
-const FIRST_YEAR: i32 = 2000;
-
-const MAX_AHEAD: TimeDelta = TimeDelta::days(366);
 
 const IMPOSSIBLE_TIME: &str = "This time is before 2000 or more than a year ahead. If you don't \
                                know the time, omit the field.";
@@ -34,10 +29,6 @@ pub(super) fn check_time(
     let mut violations = Violations::default();
     violations.add(pointer, code::IMPLAUSIBLE, IMPOSSIBLE_TIME);
     Err(Problem::invalid(violations.into_vec()))
-}
-
-fn is_impossible(time: Timestamp, now: Timestamp) -> bool {
-    time.year() < FIRST_YEAR || time > now + MAX_AHEAD
 }
 
 /// Rejects an order that contradicts itself. An edit may keep a contradiction of the `stored` order.

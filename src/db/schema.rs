@@ -542,6 +542,7 @@ diesel::table! {
         last_at -> Timestamp,
         shop -> Nullable<Text>,
         erp -> Nullable<Text>,
+        rules -> Integer,
     }
 }
 
@@ -552,6 +553,7 @@ diesel::table! {
         created_order_id -> Text,
         changed_until -> Timestamp,
         changed_order_id -> Text,
+        rules -> Integer,
     }
 }
 

@@ -68,9 +68,10 @@ class Model:
             f" SELECT tenant_id, order_id, created_at, 'agrees', '{json.dumps(COMPARISON)}', created_at FROM orders;"
             f"INSERT INTO order_names (tenant_id, name, order_id) SELECT tenant_id, 'inv/{NUMBER}', order_id FROM orders"
         )
-        # The monthly statement would otherwise read every copy in the background.
+        # The monthly statement would otherwise read every copy in the background. No release has newer rules.
         self.query(
-            "INSERT INTO statement_cursors SELECT tenant_id, created_at, order_id, created_at, order_id FROM orders"
+            "INSERT INTO statement_cursors SELECT tenant_id, created_at, order_id, created_at, order_id, 999"
+            " FROM orders"
         )
         # Each table has one order.
         names = "order_id, claims.operation_id, idempotency_key, message_id, external_order_id, orders.created_at"

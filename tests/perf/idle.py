@@ -25,9 +25,9 @@ SETTLE = """
     UPDATE orders SET created_at = created_at - INTERVAL '1 day', updated_at = updated_at - INTERVAL '1 day';
     UPDATE order_checks SET due_at = now() + INTERVAL '3 days', requested_at = NULL;
     DELETE FROM issues;
-    -- The monthly statement reads each order once, within minutes.
+    -- The monthly statement reads each order once, within minutes. No release has rules as new as these.
     DELETE FROM statement_cursors;
-    INSERT INTO statement_cursors SELECT tenant_id, created_at, order_id, updated_at, order_id FROM orders;
+    INSERT INTO statement_cursors SELECT tenant_id, created_at, order_id, updated_at, order_id, 999 FROM orders;
 """
 TABLES = "tenants", "connections", "operations", "orders", "outbox", "order_checks", "statement_cursors"
 

@@ -64,7 +64,7 @@ def place(service: Service, number: int) -> None:
 
 
 def shop_turnover(page: str) -> Decimal:
-    return Decimal(re.findall(r"In the shop</th><td[^>]*><a[^>]*>([\d.]+)", page)[0])
+    return Decimal(re.findall(r"In the shop.*?</th><td[^>]*><a[^>]*>([\d.]+)", page)[0])
 
 
 def copy_models(sql: Sql, columns: list[str], today: date, copies: int) -> None:
@@ -84,8 +84,8 @@ def copy_models(sql: Sql, columns: list[str], today: date, copies: int) -> None:
         values = ", ".join(changed.get(column, column) for column in columns)
         sql(
             f"INSERT INTO orders ({', '.join(columns)}) SELECT {values} FROM copies, model_orders;"
-            "INSERT INTO statement_orders (tenant_id, order_id, version, first_at, last_at, shop, erp)"
-            f" SELECT tenant_id, {order_id}, version, {noon}, '{posted} 00:00:00',"
+            "INSERT INTO statement_orders (tenant_id, order_id, version, rules, first_at, last_at, shop, erp)"
+            f" SELECT tenant_id, {order_id}, version, rules, {noon}, '{posted} 00:00:00',"
             f" replace(shop, '{today}', '{day}'), replace(erp, '{today}', '{posted}') FROM copies, model_sides"
         )
 
@@ -127,7 +127,7 @@ def measure(service: Service, today: date, turnover: Decimal, copies: int) -> It
         raise SystemExit("the statement has the wrong turnover")
     yield "the page", cost
 
-    link = unescape(re.findall(r'Differences</th><td[^>]*><a href="([^"]+)', page.decode())[0])
+    link = unescape(re.findall(r'Differences <small>.*?</th><td[^>]*><a href="([^"]+)', page.decode())[0])
     yield "the orders of a rare figure", timed(link)[1]
     yield "the workbook", timed(f"/desk/statement.xlsx?month={month:%Y-%m}")[1]
 

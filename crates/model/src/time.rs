@@ -1,9 +1,20 @@
 //! Timestamps and their text form in the API.
 
-use chrono::{SecondsFormat, SubsecRound};
+use chrono::{Datelike, SecondsFormat, SubsecRound, TimeDelta};
 
 /// A point in time, in UTC.
 pub type Timestamp = chrono::NaiveDateTime;
+
+/// Go and .NET send an unset time as the year 1, and other languages as 1970.
+const FIRST_YEAR: i32 = 2000;
+
+const MAX_AHEAD: TimeDelta = TimeDelta::days(366);
+
+/// Whether no sale can have happened at this time, so that it can only be a placeholder or a slip.
+#[must_use]
+pub fn is_impossible(time: Timestamp, now: Timestamp) -> bool {
+    time.year() < FIRST_YEAR || time > now + MAX_AHEAD
+}
 
 /// Formats a timestamp as RFC 3339 in UTC, with milliseconds.
 #[must_use]

@@ -104,7 +104,8 @@ pub fn of_order(db: &mut Db, tenant_id: &TenantId, order_id: &OrderId) -> Result
 }
 
 /// The check of an order, and the ERP's side of its row in the monthly statement. Storing a
-/// result needs both, so they share a query.
+/// result needs both, so they share a query. A side that can't be read counts as absent, so that
+/// the check replaces it.
 pub fn with_erp_side<Side: Body>(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -124,7 +125,7 @@ pub fn with_erp_side<Side: Body>(
     let (row, side) = found.unwrap_or((Row::NOT_CHECKED, None));
     Ok((
         row.into_check()?,
-        side.as_deref().map(order::read).transpose()?,
+        side.and_then(|side| order::read(&side).ok()),
     ))
 }
 

@@ -1,8 +1,10 @@
 //! The monthly statement: its sums, its bridge, its lists and its download.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ::books::statement::{Month, Statement, refresh};
+use flate2::read::DeflateDecoder;
 use insta::assert_snapshot;
 use order_service::connections::connection::{Connection, Destination};
 use order_service::connections::time_zone::Tz;
@@ -20,12 +22,16 @@ use support::world::{TENANT, World};
 
 use super::repairs::Operator;
 
+mod generated;
+mod story;
+
 const BRIDGE: &str = ".bridge tbody tr";
 
-/// A receiver that accepts every message, and reports the same sales order for every lookup.
+/// A receiver that accepts every message, and reports the sales orders that it's given.
 #[derive(Default)]
 struct Reporter {
-    sale: Value,
+    /// By the number of their order.
+    sales: BTreeMap<usize, Value>,
 }
 
 impl Behaviour for Reporter {
@@ -34,14 +40,18 @@ impl Behaviour for Reporter {
     }
 
     fn execute(&mut self, request: &Request) -> String {
-        let body = match request.method.as_str() {
-            "POST" => json!({}),
-            _ if self.sale.is_null() => {
-                return http_response(404, "", r#"{"code":"sale_not_found"}"#);
-            }
-            _ => json!({"sale": self.sale}),
-        };
-        http_response(200, "", &body.to_string())
+        if request.method == "POST" {
+            return http_response(200, "", "{}");
+        }
+
+        let (_, number) = request.path.rsplit_once("%2F").expect("it has a reference");
+        match self
+            .sales
+            .get(&number.parse().expect("orders are numbered"))
+        {
+            None | Some(Value::Null) => http_response(404, "", r#"{"code":"sale_not_found"}"#),
+            Some(sale) => http_response(200, "", &json!({"sale": sale}).to_string()),
+        }
     }
 
     fn rejection(_: &str) -> String {
@@ -81,10 +91,10 @@ async fn post(shop: &Caller, path: &str, body: &Value) -> String {
     response["orderId"].as_str().unwrap_or_default().to_owned()
 }
 
+/// The statement of a month, without the small print.
 async fn month(operator: &Operator, month: &str) -> String {
-    operator
-        .page(&format!("/desk/statement?month={month}"))
-        .await
+    let path = format!("/desk/statement?month={month}");
+    html::without(&operator.page(&path).await, "small")
 }
 
 /// The addresses of the links in a part of a page.
@@ -94,9 +104,8 @@ fn links(part: &str) -> Vec<String> {
     links.map(html::plain).collect()
 }
 
-/// A tenant in Berlin with one order of November, which is paid then and refunded in December.
-async fn refunded_order(world: &World) -> Scripted<Reporter> {
-    let shop = client(world);
+/// Connects an ERP in Berlin.
+fn connect_reporter(world: &World) -> Scripted<Reporter> {
     let receiver = Scripted::<Reporter>::start();
     let url = format!("http://{}/orders", receiver.address());
     let erp = Connection {
@@ -104,6 +113,13 @@ async fn refunded_order(world: &World) -> Scripted<Reporter> {
         ..remote(TENANT, Destination::Erp, "webhook", &url)
     };
     set(world, &erp);
+    receiver
+}
+
+/// A tenant with one order of November, which is paid then and refunded in December.
+async fn refunded_order(world: &World) -> Scripted<Reporter> {
+    let shop = client(world);
+    let receiver = connect_reporter(world);
 
     let at = "2025-11-30T22:59:59Z";
     let id = post(&shop, "/v1/orders", &order("1", Some(at))).await;
@@ -134,12 +150,20 @@ fn report(invoiced_on: Option<&str>) -> Value {
 }
 
 async fn check(world: &World, receiver: &Scripted<Reporter>, sale: Value) {
-    receiver.with(|reporter| reporter.sale = sale);
+    check_all(world, receiver, BTreeMap::from([(1, sale)])).await;
+}
+
+async fn check_all(world: &World, receiver: &Scripted<Reporter>, sales: BTreeMap<usize, Value>) {
+    let references: Vec<String> = sales.keys().map(|number| format!("web/{number}")).collect();
+    receiver.with(|reporter| reporter.sales = sales);
+
     let erp = world.caller(TENANT, "erp", &["checks:write"]);
-    let request = erp.request(Method::POST, "/v1/checks");
-    send(request.json(&json!({"references": ["web/1"]})))
-        .await
-        .expect(202);
+    for references in references.chunks(100) {
+        let request = erp.request(Method::POST, "/v1/checks");
+        send(request.json(&json!({"references": references})))
+            .await
+            .expect(202);
+    }
     poll_erps(world, &relay_config(world.database(), &[])).await;
 }
 
@@ -150,18 +174,18 @@ async fn a_month_is_bridged_to_what_the_erp_has_posted(world: World) {
 
     let page = month(&operator, "2025-11").await;
     assert_snapshot!(html::text(&page, BRIDGE), @"
-    In the shop | 226.00 | – | 226.00
-    Not checked | -226.00 | – | -226.00
-    Posted in the ERP | – | – | –
+    In the shop | 226.00 | – | 226.00 | 26.00
+    Not checked | -226.00 | – | -226.00 | -26.00
+    Posted in the ERP | – | – | – | –
     ");
     assert!(page.contains("--since 2025-11-30"), "{page}");
     assert!(!page.contains("data-live"), "it would be computed forever");
 
     check(&world, &receiver, report(Some("2025-12-01"))).await;
     assert_snapshot!(html::text(&month(&operator, "2025-11").await, "#EUR tbody tr"), @"
-    In the shop | 226.00 | – | 226.00
-    Posted in another month | -226.00 | – | –
-    Posted in the ERP | – | – | 226.00
+    In the shop | 226.00 | – | 226.00 | 26.00
+    Posted in another month | -226.00 | – | – | -26.00
+    Posted in the ERP | – | – | 226.00 | –
     Turnover · DE · 7 % | 100.00 | 7.00 | 107.00
     Turnover · DE · 19 % | 100.00 | 19.00 | 119.00
     Tax after credits | – | 26.00 | –
@@ -169,10 +193,10 @@ async fn a_month_is_bridged_to_what_the_erp_has_posted(world: World) {
     ");
     let page = month(&operator, "2025-12").await;
     assert_snapshot!(html::text(&page, "#EUR tbody tr"), @"
-    In the shop | – | 107.00 | -107.00
-    Not posted yet | – | – | 107.00
-    Posted here from another month | 226.00 | – | –
-    Posted in the ERP | 226.00 | 107.00 | –
+    In the shop | – | 107.00 | -107.00 | -7.00
+    Not posted yet | – | – | 107.00 | –
+    Posted here from another month | 226.00 | – | – | 26.00
+    Posted in the ERP | 226.00 | 107.00 | – | 19.00
     Credits · DE · 7 % | 100.00 | 7.00 | 107.00
     Tax after credits | – | -7.00 | –
     Paid back · card | -107.00
@@ -184,7 +208,7 @@ async fn a_month_is_bridged_to_what_the_erp_has_posted(world: World) {
     assert_eq!(html::text(&page, "#EUR .badge"), "Nothing unexplained");
 
     let figures = links(html::select(&page, "#EUR")[0]);
-    assert_eq!(figures.len(), 15);
+    assert_eq!(figures.len(), 18);
     for link in figures {
         let list = operator.page(&link).await;
         assert_eq!(html::text(&list, "tbody th"), "1", "{link}");
@@ -196,7 +220,7 @@ async fn a_month_is_bridged_to_what_the_erp_has_posted(world: World) {
     let filled = names
         .zip(values)
         .skip(1)
-        .filter(|(_, value)| !value.is_empty());
+        .filter(|(_, value)| !value.trim_matches('"').is_empty());
     let filled: Vec<String> = filled
         .map(|(name, value)| format!("{name} {value}"))
         .collect();
@@ -213,19 +237,15 @@ async fn a_month_is_bridged_to_what_the_erp_has_posted(world: World) {
     paymentsShop -107.00
     paymentsNotPostedYet 107.00
     taxShop -7.00
+    taxFromOtherMonth 26.00
     taxErp 19.00
     ");
-    let workbook = operator
-        .get("/desk/statement.xlsx?month=2025-12")
-        .await
-        .expect(200);
-    assert!(workbook.text().contains("xl/worksheets/sheet2.xml"));
 
     // Only the date changes, which the comparison doesn't notice.
     check(&world, &receiver, report(Some("2025-11-30"))).await;
     assert_snapshot!(html::text(&month(&operator, "2025-11").await, BRIDGE), @"
-    In the shop | 226.00 | – | 226.00
-    Posted in the ERP | 226.00 | – | 226.00
+    In the shop | 226.00 | – | 226.00 | 26.00
+    Posted in the ERP | 226.00 | – | 226.00 | 26.00
     ");
 
     // Another tenant's statement has none of this.
@@ -236,6 +256,44 @@ async fn a_month_is_bridged_to_what_the_erp_has_posted(world: World) {
         Month::parse("2025-11", Tz::UTC).expect("a month"),
     );
     assert!(other.expect("the database works").currencies.is_empty());
+}
+
+/// The text of a file in a ZIP archive.
+fn unzipped(archive: &[u8], name: &str) -> String {
+    let mut windows = archive.windows(name.len());
+    let place = windows.position(|bytes| bytes == name.as_bytes()).unwrap();
+
+    // The length of a header's extra field comes just before the name, and the field follows it.
+    let extra = u16::from_le_bytes([archive[place - 2], archive[place - 1]]);
+    let compressed = &archive[place + name.len() + usize::from(extra)..];
+    std::io::read_to_string(DeflateDecoder::new(compressed)).unwrap()
+}
+
+#[db_test(either)]
+async fn the_page_and_the_workbook_explain_their_lines(world: World) {
+    let receiver = refunded_order(&world).await;
+    check(&world, &receiver, report(Some("2025-12-01"))).await;
+    let operator = Operator::new(&world).await;
+
+    let page = operator.page("/desk/statement?month=2025-11").await;
+    let explanations = html::text(&page, ".bridge tbody small");
+    assert_eq!(
+        explanations.lines().count(),
+        html::select(&page, BRIDGE).len()
+    );
+
+    let workbook = operator
+        .get("/desk/statement.xlsx?month=2025-11")
+        .await
+        .expect(200);
+    let [index, orders, summary] = ["workbook", "worksheets/sheet1", "worksheets/sheet2"]
+        .map(|name| unzipped(&workbook.body, &format!("xl/{name}.xml")));
+    assert!(index.contains(r#"name="Orders""#) && index.contains(r#"name="Summary""#));
+    assert!(orders.contains("Turnover · Set off against each other"));
+    assert!(
+        explanations.lines().all(|text| summary.contains(text)),
+        "{summary}"
+    );
 }
 
 #[db_test(either)]
@@ -250,7 +308,7 @@ async fn a_wrong_total_or_tax_is_listed_with_its_order(world: World) {
 
     for (sale, expected) in [
         (wrong_total, "1 | Credits | 3.00"),
-        (wrong_tax, "1 | Tax | 0.00"),
+        (wrong_tax, "1 | Tax rates | 0.00"),
     ] {
         check(&world, &receiver, sale).await;
         let page = month(&operator, "2025-12").await;
@@ -278,9 +336,9 @@ async fn an_order_that_was_checked_before_the_upgrade_is_missed_in_later_months(
     check(&world, &receiver, report(Some("2026-01-02"))).await;
     assert!(!notices().await.contains("upgrade"));
     assert_snapshot!(html::text(&month(&operator, "2026-01").await, BRIDGE), @"
-    In the shop | – | – | –
-    Posted here from another month | 226.00 | – | –
-    Posted in the ERP | 226.00 | – | –
+    In the shop | – | – | – | –
+    Posted here from another month | 226.00 | – | – | 26.00
+    Posted in the ERP | 226.00 | – | – | 26.00
     ");
 }
 
@@ -305,7 +363,7 @@ async fn what_a_report_leaves_out_is_not_taken_as_right(world: World) {
     let page = month(&operator, "2025-11").await;
     assert_eq!(
         html::text(&page, ".differing tbody tr"),
-        "1 | Turnover | -226.00"
+        "1 | Turnover | -226.00\n1 | Tax | -26.00"
     );
 }
 
@@ -364,9 +422,9 @@ async fn without_dates_an_order_counts_with_all_its_documents(world: World) {
     check(&world, &receiver, report(None)).await;
     let page = month(&operator, "2025-11").await;
     assert_snapshot!(html::text(&page, BRIDGE), @"
-    In the shop | 226.00 | 107.00 | 119.00
-    Not posted yet | – | – | 107.00
-    Posted in the ERP | 226.00 | 107.00 | 226.00
+    In the shop | 226.00 | 107.00 | 119.00 | 19.00
+    Not posted yet | – | – | 107.00 | –
+    Posted in the ERP | 226.00 | 107.00 | 226.00 | 19.00
     ");
     assert!(
         html::text(&page, ".notice").contains("doesn't date the documents or payments of 1 order.")
@@ -375,6 +433,174 @@ async fn without_dates_an_order_counts_with_all_its_documents(world: World) {
         html::select(&month(&operator, "2025-12").await, BRIDGE),
         [] as [&str; 0]
     );
+}
+
+#[db_test(either)]
+async fn a_placeholder_is_no_date(world: World) {
+    let receiver = refunded_order(&world).await;
+    let operator = Operator::new(&world).await;
+    let assert_undated = async || {
+        let page = month(&operator, "2025-11").await;
+        assert!(html::text(&page, ".notice").contains("doesn't date"));
+        assert!(!page.contains("another month"), "{page}");
+    };
+
+    for placeholder in ["0001-01-01", "1899-12-30", "1970-01-01", "9999-12-31"] {
+        check(&world, &receiver, report(Some(placeholder))).await;
+        assert_undated().await;
+    }
+
+    // An earlier release has stored such dates.
+    check(&world, &receiver, report(Some("2025-12-01"))).await;
+    let stored = "UPDATE statement_orders SET erp = replace(erp, '2025-12-01', '1753-01-01')";
+    world.database().execute(stored);
+    assert_undated().await;
+}
+
+/// One line of 119.00 that includes any tax, but states none.
+fn order_with_totals(number: &str, totals: Value) -> Value {
+    let mut order = order(number, Some("2025-11-15T12:00:00Z"));
+    order["items"] = json!([{"sku": "MUG", "qty": 1, "total": 119}]);
+    order["totals"] = totals;
+    order
+}
+
+fn invoiced(total: u32, taxes: &Value) -> Value {
+    let invoice = json!({"kind": "invoice", "posted": true, "date": "2025-11-20", "total": total, "taxes": taxes});
+    json!({"status": "confirmed", "toInvoice": 0, "documents": [invoice]})
+}
+
+#[db_test(either)]
+async fn a_tax_that_is_not_known_is_not_shown_as_zero(world: World) {
+    let (shop, receiver) = (client(&world), connect_reporter(&world));
+    for (number, tax) in [("1", json!(19)), ("2", Value::Null), ("3", json!(0))] {
+        let order = order_with_totals(number, json!({"gross": 119, "tax": tax}));
+        post(&shop, "/v1/orders", &order).await;
+    }
+    ManualRelay::new(&world, &[]).drain(&world).await;
+
+    let [taxed, untaxed] =
+        [json!([{"rate": 19, "amount": 19}]), json!([])].map(|taxes| invoiced(119, &taxes));
+    let sales = [(1, taxed.clone()), (2, taxed), (3, untaxed.clone())];
+    check_all(&world, &receiver, sales.into()).await;
+
+    let operator = Operator::new(&world).await;
+    let page = month(&operator, "2025-11").await;
+    assert_snapshot!(html::text(&page, "#EUR tbody tr"), @"
+    In the shop | 357.00 | – | – | 19.00
+    Not checked | – | – | – | 19.00
+    Posted in the ERP | 357.00 | – | – | 38.00
+    Turnover · DE · 0 % | 119.00 | 0.00 | 119.00
+    Turnover · DE · rate unknown | 100.00 | 19.00 | 119.00
+    Turnover · DE · tax unknown | – | – | 119.00
+    Tax after credits | – | 19.00 | –
+    Turnover · 19 % | 38.00
+    Tax after credits | 38.00
+    ");
+    assert_eq!(html::text(&page, "#EUR .badge"), "Not fully checked");
+
+    let notes = html::select(&page, "#EUR .notice");
+    assert_eq!(notes.len(), 2);
+    for (note, number) in notes.into_iter().zip(["1", "2"]) {
+        let list = operator.page(&links(note)[0]).await;
+        assert_eq!(html::text(&list, "tbody th"), number, "{note}");
+    }
+
+    // The order's own check doesn't compare a tax that has no rate.
+    check(&world, &receiver, untaxed).await;
+    let page = month(&operator, "2025-11").await;
+    assert_eq!(html::text(&page, ".differing tbody tr"), "1 | Tax | -19.00");
+}
+
+#[db_test(either)]
+async fn an_order_without_a_total_is_counted_as_left_out(world: World) {
+    let shop = client(&world);
+    let mut ids = Vec::new();
+    for number in ["1", "2", "3"] {
+        ids.push(post(&shop, "/v1/orders", &order_with_totals(number, Value::Null)).await);
+    }
+
+    // A cancelled order has no turnover that could be missing.
+    let cancel = format!("/v1/orders/{}/cancel", ids[2]);
+    shop.post(&cancel, "cancel", &json!({})).await.expect(200);
+
+    let operator = Operator::new(&world).await;
+    let page = month(&operator, "2025-11").await;
+    assert_eq!(html::text(&page, "#EUR .badge"), "Not fully checked");
+    let note = html::select(&page, "#EUR .notice")[0];
+    assert!(note.contains("leave out 2 orders"), "{note}");
+    let list = operator.page(&links(note)[0]).await;
+    assert_eq!(html::text(&list, "tbody th"), "1\n2");
+
+    let table = operator.page("/desk/statement.csv?month=2025-11").await;
+    assert_eq!(table.matches("it has no total").count(), 2);
+    assert!(
+        month(&operator, "2025-12")
+            .await
+            .contains("has no turnover")
+    );
+}
+
+#[db_test]
+async fn an_unreadable_order_is_listed_and_stops_nothing_else(world: World) {
+    let receiver = refunded_order(&world).await;
+    let damaged = order("2", Some("2025-11-15T12:00:00Z"));
+    let damaged = post(&client(&world), "/v1/orders", &damaged).await;
+    check(&world, &receiver, report(Some("2025-11-30"))).await;
+    let damage = "UPDATE orders SET document = '{' WHERE external_order_id = '2'";
+    world.database().execute(damage);
+
+    let operator = Operator::new(&world).await;
+    let page = month(&operator, "2025-11").await;
+    assert_eq!(html::text(&page, ".unreadable li"), damaged);
+    assert_eq!(html::text(&page, "#EUR .badge"), "Not fully checked");
+    assert!(html::text(&page, BRIDGE).starts_with("In the shop | 226.00"));
+    let table = operator.page("/desk/statement.csv?month=2025-11").await;
+    let is_listed = |row: &str| row.contains(&damaged) && row.contains("can't be read");
+    assert!(table.lines().any(is_listed), "{table}");
+    assert!(
+        month(&operator, "2025-09")
+            .await
+            .contains("has no turnover")
+    );
+
+    // The next check replaces a damaged side of the ERP.
+    world
+        .database()
+        .execute("UPDATE statement_orders SET erp = '{' WHERE erp IS NOT NULL");
+    let page = month(&operator, "2025-11").await;
+    assert_eq!(html::select(&page, ".unreadable li").len(), 2);
+    assert!(!page.contains("has no turnover"));
+    check(&world, &receiver, report(Some("2025-11-30"))).await;
+    let page = month(&operator, "2025-11").await;
+    assert_eq!(html::text(&page, ".unreadable li"), damaged);
+}
+
+#[db_test]
+async fn rows_of_older_rules_are_rebuilt_in_the_background(world: World) {
+    let receiver = refunded_order(&world).await;
+    check(&world, &receiver, report(Some("2025-11-30"))).await;
+    let at = "'2025-12-15 12:00:00'";
+    let database = world.database();
+    database.execute(&format!(
+        "UPDATE orders SET created_at = {at}, updated_at = {at}"
+    ));
+
+    let config = relay_config(database, &[]);
+    let pools = Pools::single(&config.database, Duration::from_secs(10)).expect("it opens");
+    let rows = async || {
+        refresh::run_once(&pools).await.expect("the database works");
+        world.rows("SELECT * FROM statement_orders")
+    };
+    let right = rows().await;
+
+    database.execute("UPDATE statement_orders SET shop = replace(shop, '226', '1')");
+    assert_ne!(rows().await, right, "today's rows are read only once");
+
+    database
+        .execute("UPDATE statement_orders SET rules = 0; UPDATE statement_cursors SET rules = 0");
+    assert_eq!(rows().await, right);
+    assert_eq!(world.count("statement_cursors WHERE rules = 0"), 0);
 }
 
 #[db_test(either)]
@@ -389,9 +615,9 @@ async fn an_erp_that_reports_no_books_leaves_everything_unchecked(world: World) 
     let operator = Operator::new(&world).await;
     let page = month(&operator, "2025-11").await;
     assert_snapshot!(html::text(&page, BRIDGE), @"
-    In the shop | 226.00 | 107.00 | 119.00
-    Not checked | -226.00 | -107.00 | -119.00
-    Posted in the ERP | – | – | –
+    In the shop | 226.00 | 107.00 | 119.00 | 19.00
+    Not checked | -226.00 | -107.00 | -119.00 | -19.00
+    Posted in the ERP | – | – | – | –
     ");
     assert!(html::text(&page, ".notice").contains("No ERP that reports its invoices and payments"));
 
@@ -425,13 +651,13 @@ async fn the_sandbox_dates_its_entries_and_currencies_stay_apart(world: World) {
     let now = rows[0]["at"].as_str().expect("a time");
     let page = month(&Operator::new(&world).await, &now[..7]).await;
     assert_snapshot!(html::text(&page, BRIDGE), @"
-    In the shop | – | – | –
-    Posted here from another month | 226.00 | – | –
-    Differences | 10.00 | – | –
-    Posted in the ERP | 236.00 | – | –
-    In the shop | – | – | –
-    Posted here from another month | 226.00 | – | –
-    Posted in the ERP | 226.00 | – | –
+    In the shop | – | – | – | –
+    Posted here from another month | 226.00 | – | – | 26.00
+    Differences | 10.00 | – | – | –
+    Posted in the ERP | 236.00 | – | – | 26.00
+    In the shop | – | – | – | –
+    Posted here from another month | 226.00 | – | – | 26.00
+    Posted in the ERP | 226.00 | – | – | 26.00
     ");
 }
 
@@ -477,6 +703,6 @@ async fn old_orders_are_read_in_batches_and_later_changes_follow(world: World) {
     let page = month(&operator, "2025-11").await;
     assert_eq!(
         html::plain(html::select(&page, BRIDGE)[0]),
-        "In the shop | 22600.00 | – | –"
+        "In the shop | 22600.00 | – | – | 2600.00"
     );
 }

@@ -36,6 +36,12 @@ pub fn text(html: &str, selector: &str) -> String {
     lines.join("\n")
 }
 
+/// A page without the elements that have this tag. They must have no attributes.
+pub fn without(html: &str, tag: &str) -> String {
+    let elements = regex(&format!("(?s)<{tag}>.*?</{tag}>"));
+    elements.replace_all(html, "").into_owned()
+}
+
 /// HTML as one line of text, with `|` between table cells and `[time]` for each time.
 pub fn plain(html: &str) -> String {
     let text = TIME.replace_all(html, "[time]");

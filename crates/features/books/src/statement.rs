@@ -1,4 +1,4 @@
-//! The monthly statement: the shop's turnover, credits and payments beside what the ERP has posted.
+//! The monthly statement: the shop's turnover, credits, payments and tax beside what the ERP has posted.
 //!
 //! Each order has one stored row with two sides. A check stores the [`erp_side`], and a
 //! [sweep](refresh) the [`shop_side`]. A statement reads the rows that touch its month, and adds up
@@ -19,7 +19,7 @@ pub(crate) mod rows;
 pub mod shop_side;
 
 use erp_side::{ErpEntry, ErpSide};
-use figures::{Amounts, Figure, Line};
+use figures::{Amounts, Caveat, Figure, Line};
 pub use month::Month;
 use shop_side::ShopSide;
 
@@ -39,6 +39,8 @@ model::token_enum! {
         Credits = "credits",
         /// Money from the customer. Money that has gone back lowers it.
         Payments = "payments",
+        /// The tax on turnover less that on credits. It has a bridge, but no entries of its own.
+        Tax = "tax",
     }
 }
 
@@ -75,11 +77,21 @@ pub struct Contribution {
     pub figures: BTreeMap<Figure, Amounts>,
 }
 
+/// Some of the orders of a month.
+#[derive(Clone, Debug, Default)]
+pub struct Batch {
+    /// Those that contribute to it.
+    pub contributions: Vec<Contribution>,
+    /// Those that may, but whose stored data can't be read.
+    pub unreadable: Vec<OrderId>,
+}
+
 /// Reads the orders of a month in batches, sorted by id. Each is read once, so the sums of what it
 /// returns always add up, even while orders change.
 #[derive(Debug)]
 pub struct MonthReader {
     month: Month,
+    opened_at: Timestamp,
     /// Whether the ERP reports its books. Otherwise, stored facts would be about a previous ERP.
     counts_erp: bool,
     /// The orders that are left to read, the next one last.
@@ -94,9 +106,16 @@ impl MonthReader {
 
         Ok(MonthReader {
             month,
+            opened_at: db.now()?,
             counts_erp: verdicts::checking(db, tenant_id)? != Checking::Unsupported,
             remaining,
         })
+    }
+
+    /// When it began to read.
+    #[must_use]
+    pub fn opened_at(&self) -> Timestamp {
+        self.opened_at
     }
 
     /// Leaves out the orders up to this one.
@@ -111,23 +130,30 @@ impl MonthReader {
     }
 
     /// The next orders. A batch can be empty although more follow.
-    pub fn next_batch(
-        &mut self,
-        db: &mut Db,
-        tenant_id: &TenantId,
-    ) -> Result<Vec<Contribution>, DbError> {
+    pub fn next_batch(&mut self, db: &mut Db, tenant_id: &TenantId) -> Result<Batch, DbError> {
         let rest = self.remaining.len().saturating_sub(BATCH);
         let order_ids = self.remaining.split_off(rest);
 
-        let mut batch = Vec::new();
-        for mut order in rows::sides_of(db, tenant_id, &order_ids)? {
+        let mut batch = Batch::default();
+        for sides in rows::sides_of(db, tenant_id, &order_ids)? {
+            let mut order = match sides {
+                Ok(order) => order,
+                Err(order_id) => {
+                    batch.unreadable.push(order_id);
+                    continue;
+                }
+            };
+
             if !self.counts_erp {
                 order.erp = None;
             }
+            order.erp = order
+                .erp
+                .map(|erp| erp.without_placeholders(self.opened_at));
 
             let figures = figures::of_order(&order, self.month);
             if !figures.is_empty() {
-                batch.push(Contribution { order, figures });
+                batch.contributions.push(Contribution { order, figures });
             }
         }
         Ok(batch)
@@ -139,10 +165,8 @@ impl MonthReader {
 pub struct Statement {
     /// The sums of each currency.
     pub currencies: BTreeMap<String, Sums>,
-    /// How many orders are [undated](OrderSides::is_undated).
-    pub undated_orders: usize,
-    /// How many orders have a document whose tax the ERP doesn't report.
-    pub orders_without_tax: usize,
+    /// The orders that are left out, because their stored data can't be read.
+    pub unreadable: Vec<OrderId>,
     /// Whether the ERP's side lacks orders of the months before, which it may have posted in this one.
     pub lacks_earlier_orders: bool,
     /// When the oldest order was placed of which something isn't checked.
@@ -186,23 +210,33 @@ impl Statement {
         let mut statement = Statement::begin(db, tenant_id, &reader)?;
 
         while !reader.is_done() {
-            for contribution in reader.next_batch(db, tenant_id)? {
-                statement.add(contribution);
-            }
+            statement.add(reader.next_batch(db, tenant_id)?);
         }
         Ok(statement)
     }
 
-    /// Counts one order.
-    pub fn add(&mut self, contribution: Contribution) {
-        let Contribution { order, figures } = &contribution;
-        self.undated_orders += usize::from(order.is_undated());
+    /// Counts the orders of a batch.
+    pub fn add(&mut self, batch: Batch) {
+        self.unreadable.extend(batch.unreadable);
+        for contribution in batch.contributions {
+            self.add_order(contribution);
+        }
+    }
 
-        let has_documents = [Kind::Turnover, Kind::Credits]
-            .iter()
-            .any(|kind| figures.contains_key(&Figure::Bridge(*kind, Line::Erp)));
-        let lacks_tax = order.erp.as_ref().is_some_and(|erp| erp.lacks_tax);
-        self.orders_without_tax += usize::from(has_documents && lacks_tax);
+    /// Whether these sums of the statement are known to cover every order, on both sides.
+    #[must_use]
+    pub fn is_complete(&self, sums: &Sums) -> bool {
+        let is_left_out = |figure: &Figure| match figure {
+            Figure::Caveat(caveat) => *caveat != Caveat::Undated,
+            _ => figure.is_on(Line::NotChecked),
+        };
+        !self.lacks_earlier_orders
+            && self.unreadable.is_empty()
+            && !sums.figures.keys().any(is_left_out)
+    }
+
+    fn add_order(&mut self, contribution: Contribution) {
+        let Contribution { order, figures } = &contribution;
 
         if figures.keys().any(|figure| figure.is_on(Line::NotChecked)) {
             let since = self.unchecked_since.get_or_insert(order.shop.ordered_at);

@@ -21,6 +21,9 @@ mod words;
 
 use words::{Section, in_currency};
 
+/// How many unreadable orders the page lists. The download has all of them.
+const MAX_UNREADABLE: usize = 20;
+
 #[derive(Template)]
 #[template(path = "statement/month.html")]
 struct Page {
@@ -39,6 +42,11 @@ impl Page {
         let since = self.statement.unchecked_since?;
         Some(since.date().min(time_zone::day(self.month.zone(), since)))
     }
+
+    fn first_unreadable(&self) -> &[OrderId] {
+        let unreadable = &self.statement.unreadable;
+        &unreadable[..unreadable.len().min(MAX_UNREADABLE)]
+    }
 }
 
 /// The tables of one currency.
@@ -46,6 +54,7 @@ struct CurrencyView {
     code: String,
     verdict: Badge,
     bridge: Vec<Row>,
+    notes: Vec<Note>,
     differing_orders: usize,
     /// The differences of the first such orders.
     differences: Vec<Difference>,
@@ -61,6 +70,8 @@ struct Table {
 
 struct Row {
     label: String,
+    /// What it contains, unless its label says that.
+    about: Option<&'static str>,
     is_result: bool,
     cells: Vec<Option<LinkedAmount>>,
 }
@@ -68,6 +79,12 @@ struct Row {
 /// An amount, and the page that lists its orders.
 struct LinkedAmount {
     amount: Decimal,
+    link: String,
+}
+
+/// A caveat, and the page that lists its orders.
+struct Note {
+    text: String,
     link: String,
 }
 
@@ -92,10 +109,9 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     });
     let (layout, (checking, statement)) = read.await?;
 
-    let is_incomplete = statement.lacks_earlier_orders || statement.orders_without_tax > 0;
     let currencies = statement.currencies.iter().map(|(code, sums)| {
         let builder = Builder { month, code, sums };
-        builder.view(is_incomplete)
+        builder.view(statement.is_complete(sums))
     });
     Ok(html(&Page {
         layout,
@@ -143,7 +159,7 @@ struct Builder<'a> {
 }
 
 impl Builder<'_> {
-    fn view(&self, is_incomplete: bool) -> CurrencyView {
+    fn view(&self, is_complete: bool) -> CurrencyView {
         let tables = |sections: [Section; 2]| {
             let tables = sections.map(|section| self.table(section)).into_iter();
             tables.filter(|table| !table.rows.is_empty()).collect()
@@ -151,8 +167,9 @@ impl Builder<'_> {
 
         CurrencyView {
             code: self.code.to_owned(),
-            verdict: self.verdict(is_incomplete),
+            verdict: self.verdict(is_complete),
             bridge: self.bridge(),
+            notes: self.notes(),
             differing_orders: self.sums.differing_orders,
             differences: self.differences(),
             has_more_differences: self.sums.differing_orders > self.sums.differing.len(),
@@ -163,42 +180,56 @@ impl Builder<'_> {
         }
     }
 
-    fn verdict(&self, is_incomplete: bool) -> Badge {
-        let mut figures = self.sums.figures.keys();
+    fn verdict(&self, is_complete: bool) -> Badge {
         if self.sums.differing_orders > 0 {
             Badge(Tone::Bad, "Has differences")
-        } else if is_incomplete || figures.any(|figure| figure.is_on(Line::NotChecked)) {
-            Badge(Tone::Warning, "Not fully checked")
-        } else {
+        } else if is_complete {
             Badge(Tone::Good, "Nothing unexplained")
+        } else {
+            Badge(Tone::Warning, "Not fully checked")
         }
     }
 
-    fn linked(&self, figure: &Figure, amount: Decimal) -> LinkedAmount {
-        LinkedAmount {
-            amount: in_currency(amount, self.code),
-            link: orders::link(self.month, self.code, &words::title(figure)),
-        }
+    fn link(&self, figure: &Figure) -> String {
+        orders::link(self.month, self.code, &words::title(figure))
+    }
+
+    fn bridge_cell(&self, kind: Kind, line: Line) -> Option<LinkedAmount> {
+        let figure = Figure::Bridge(kind, line);
+        Some(LinkedAmount {
+            amount: in_currency(self.sums.figures.get(&figure)?.amount, self.code),
+            link: self.link(&figure),
+        })
     }
 
     /// The two sums, and the lines between them that have an amount.
     fn bridge(&self) -> Vec<Row> {
-        let cell = |figure: Figure| {
-            let sum = self.sums.figures.get(&figure)?;
-            Some(self.linked(&figure, sum.amount))
-        };
         let row = |line: Line| Row {
             label: words::of_line(line).to_owned(),
+            about: Some(words::about_line(line)),
             is_result: matches!(line, Line::Shop | Line::Erp),
             cells: Kind::ALL
                 .iter()
-                .map(|kind| cell(Figure::Bridge(*kind, line)))
+                .map(|kind| self.bridge_cell(*kind, line))
                 .collect(),
         };
 
         let rows = Line::ALL.iter().copied().map(row);
         rows.filter(|row| row.is_result || row.cells.iter().any(Option::is_some))
             .collect()
+    }
+
+    fn notes(&self) -> Vec<Note> {
+        let mut notes = Vec::new();
+        for (figure, sum) in &self.sums.figures {
+            if let Figure::Caveat(caveat) = figure {
+                notes.push(Note {
+                    text: words::about_caveat(*caveat, sum.amount),
+                    link: self.link(figure),
+                });
+            }
+        }
+        notes
     }
 
     fn table(&self, section: Section) -> Table {
@@ -209,17 +240,30 @@ impl Builder<'_> {
                 continue;
             }
 
-            let linked = |amount| Some(self.linked(figure, amount));
-            let cells = if *figure == Figure::ShopTax {
-                vec![None, linked(sum.amount), None]
-            } else {
-                let values = words::values(figure, *sum, self.code);
-                values.into_iter().map(linked).collect()
+            let linked = |amount: Option<Decimal>| {
+                let link = self.link(figure);
+                amount.map(|amount| LinkedAmount { amount, link })
             };
+            let values = words::values(figure, *sum, self.code);
             rows.push(Row {
                 label: words::label(figure),
-                is_result: matches!(figure, Figure::ShopTax | Figure::ErpTax),
-                cells,
+                about: None,
+                is_result: false,
+                cells: values.into_iter().map(linked).collect(),
+            });
+        }
+
+        let tax = match section {
+            Section::ShopRates => vec![None, self.bridge_cell(Kind::Tax, Line::Shop), None],
+            Section::ErpRates => vec![self.bridge_cell(Kind::Tax, Line::Erp)],
+            _ => Vec::new(),
+        };
+        if tax.iter().any(Option::is_some) {
+            rows.push(Row {
+                label: words::TAX_AFTER_CREDITS.to_owned(),
+                about: None,
+                is_result: true,
+                cells: tax,
             });
         }
 
@@ -230,17 +274,19 @@ impl Builder<'_> {
         let mut differences = Vec::new();
 
         for one in &self.sums.differing {
-            for (figure, sum) in one
-                .figures
-                .iter()
-                .filter(|(figure, _)| figure.is_difference())
-            {
+            for (figure, sum) in &one.figures {
+                let Figure::Bridge(kind, Line::Difference) = figure else {
+                    continue;
+                };
+
+                let is_only_in_rates = sum.amount.is_zero();
                 differences.push(Difference {
                     order_id: one.order.order_id.clone(),
                     number: one.order.shop.number.clone(),
-                    subject: match figure {
-                        Figure::Bridge(kind, _) => words::of_kind(*kind),
-                        _ => "Tax",
+                    subject: if is_only_in_rates {
+                        "Tax rates"
+                    } else {
+                        words::of_kind(*kind)
                     },
                     amount: in_currency(sum.amount, self.code),
                 });

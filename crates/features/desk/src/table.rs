@@ -41,6 +41,8 @@ pub type Rows = Vec<Vec<Cell>>;
 /// The next rows of a download.
 pub struct Batch {
     pub rows: Rows,
+    /// What a workbook calls the table. Only that of the first batch counts.
+    pub sheet_name: Option<&'static str>,
     /// Only the last batch may have one. A CSV file has one table, and leaves it out.
     pub appendix: Option<Sheet>,
 }
@@ -49,6 +51,7 @@ impl From<Rows> for Batch {
     fn from(rows: Rows) -> Batch {
         Batch {
             rows,
+            sheet_name: None,
             appendix: None,
         }
     }
@@ -66,6 +69,11 @@ trait Encoder: Send {
     fn append(&mut self, batch: &Batch, is_last: bool) -> io::Result<Vec<u8>>;
 }
 
+/// Whether the file with this name is a workbook. Any other is a CSV file.
+pub fn is_workbook(name: &str) -> bool {
+    matches!(name.rsplit_once('.'), Some((_, "xlsx")))
+}
+
 /// Streams the file `name`, whose extension selects the format. `next_batch` returns rows, and its
 /// state if more may follow. A later failure breaks the connection, so that no file ends early
 /// unnoticed.
@@ -79,9 +87,10 @@ where
     F: Future<Output = Result<(B, Option<S>), Problem>> + 'static,
 {
     let columns: Vec<String> = columns.iter().map(|&name| name.to_owned()).collect();
-    let (content_type, encoder): (&str, Box<dyn Encoder>) = match name.rsplit_once('.') {
-        Some((_, "xlsx")) => (workbook::TYPE, Box::new(workbook::Writer::new(columns))),
-        _ => (csv::TYPE, Box::new(csv::Writer::new(&columns))),
+    let (content_type, encoder): (&str, Box<dyn Encoder>) = if is_workbook(name) {
+        (workbook::TYPE, Box::new(workbook::Writer::new(columns)))
+    } else {
+        (csv::TYPE, Box::new(csv::Writer::new(&columns)))
     };
 
     // Load the first batch before responding, so that its failure still yields an error page.

@@ -61,7 +61,7 @@ impl Seller<'_> {
         let query = format!(
             "WITH item AS (
                 SELECT line.id, line.display_type, line.tax_line_id, account.account_type,
-                    account.name ->> 'en_US' AS account,
+                    concat_ws(' ', account.code_store ->> '1', account.name ->> 'en_US') AS account,
                     CASE WHEN move.move_type = 'entry' THEN 'Payments'
                         WHEN move.move_type = 'out_refund' AND move.invoice_origin <> '{corrected}' THEN 'Credits'
                         ELSE 'Turnover' END AS kind,
@@ -78,7 +78,8 @@ impl Seller<'_> {
             SELECT concat_ws(' | ', 'Posted in the ERP',
                 coalesce(-sum(amount) FILTER (WHERE kind = 'Turnover') || '', '–'),
                 coalesce(-sum(amount) FILTER (WHERE kind = 'Credits') || '', '–'),
-                coalesce(-sum(amount) FILTER (WHERE kind = 'Payments') || '', '–')) AS line
+                coalesce(-sum(amount) FILTER (WHERE kind = 'Payments') || '', '–'),
+                (SELECT coalesce(round(-sum(amount_currency), 2) || '', '–') FROM signed WHERE tax_line_id IS NOT NULL)) AS line
             FROM signed WHERE account_type = 'asset_receivable'
             UNION SELECT kind || ' · ' || round(tax.amount) || ' % | ' || sum(signed.amount)
             FROM signed JOIN account_tax tax ON tax.id = tax_line_id GROUP BY kind, round(tax.amount)
@@ -142,7 +143,17 @@ async fn statement(world: &World, month: &str) -> String {
 
     let page = browser.request(Method::GET, &format!("/desk/statement?month={month}"));
     let page = page.header("Cookie", cookie.expect("a browser gets a token"));
-    send(page).await.expect(200).text()
+    html::without(&send(page).await.expect(200).text(), "small")
+}
+
+/// The journal is the oracle for the ERP's tax, and the verdict for its bridge.
+fn bridges_without_tax(page: &str) -> String {
+    let rows = html::text(page, ".bridge tbody tr");
+    let rows = rows
+        .lines()
+        .filter_map(|row| Some(row.rsplit_once(" | ")?.0));
+    let rows: Vec<&str> = rows.filter(|row| !row.ends_with("– | – | –")).collect();
+    rows.join("\n")
 }
 
 #[test]
@@ -205,7 +216,7 @@ fn two_months_equal_the_journal_items() {
         assert_eq!(Vec::from_iter(verdicts), ["Nothing unexplained"]);
 
         let december = statement(&world, "2026-12").await;
-        insta::assert_snapshot!(html::text(&december, ".bridge tbody tr"), @"
+        insta::assert_snapshot!(bridges_without_tax(&december), @"
         In the shop | 17.80 | – | 17.80
         Posted in another month | -17.80 | – | –
         Posted in the ERP | – | – | 17.80
@@ -231,9 +242,15 @@ fn two_months_equal_the_journal_items() {
 
         seller.compare_with_journal(&corrected).await;
         let december = statement(&world, "2026-12").await;
+        let mut expected = vec![format!("{first} | Credits | 7.00")];
+        let taxed_note =
+            "account_move WHERE move_type = 'out_refund' AND amount_total = 7 AND amount_tax <> 0";
+        for tax in tenant.odoo.lines("round(-amount_tax, 2)", taxed_note) {
+            expected.push(format!("{first} | Tax | {tax}"));
+        }
         assert_eq!(
             html::text(&december, ".differing tbody tr"),
-            format!("{first} | Credits | 7.00")
+            expected.join("\n")
         );
     });
 }

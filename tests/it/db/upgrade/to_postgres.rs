@@ -33,7 +33,7 @@ const MORE_ROWS: &str = r"
         VALUES ('acme', '\N', 'webhook', '', '2999-01-01 00:00:00', ' Žofia 🙂 \n' || char(9, 13, 10) || '\. ', TRUE);
     INSERT INTO statement_orders (tenant_id, order_id, version, first_at, last_at)
         SELECT tenant_id, order_id, 0, created_at, created_at FROM orders LIMIT 1;
-    INSERT INTO statement_cursors VALUES ('acme', '1970-01-01 00:00:00', '', '2027-01-02 10:00:00', '');
+    INSERT INTO statement_cursors VALUES ('acme', '1970-01-01 00:00:00', '', '2027-01-02 10:00:00', '', 1);
     UPDATE api_keys SET last_used_at = '2027-01-02 10:11:12.5';
 ";
 

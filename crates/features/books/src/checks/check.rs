@@ -91,7 +91,7 @@ impl Ours {
         let ledger = stored_ledger::load(db, tenant_id, &row)?;
         let stored_payments = without_withdrawn(subject.payments, &ledger);
         let payments = recorded_payments(&stored_payments)?;
-        let erp_side = subject.erp_side.as_deref().map(order::read).transpose()?;
+        let erp_side = subject.erp_side.and_then(|side| order::read(&side).ok());
         let last = check.comparison.clone();
 
         let mut backlog = ErpBacklog::Empty;
@@ -236,6 +236,7 @@ impl Ours {
     ) -> Option<ErpSide> {
         let minor_digits = self.facts.ledger.order().minor_digits();
         let side = ErpSide::of(self.sale.as_ref(), comparison, stored, minor_digits);
+        let side = side.without_placeholders(self.read_at);
         (stored != Some(&side)).then_some(side)
     }
 

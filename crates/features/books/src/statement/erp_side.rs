@@ -10,6 +10,7 @@ use ledger::tax::TaxByRate;
 use ledger::{Books, Document, DocumentKind, TakenBack};
 use model::body::{Date, List, SignedDecimal, Text};
 use model::order::MAX_LINES;
+use model::time::{Timestamp, is_impossible};
 use rust_decimal::Decimal;
 
 use super::Kind;
@@ -65,7 +66,7 @@ model::body! {
 
     /// A document's revenue with one tax on one account.
     pub struct AccountRevenue {
-        /// The name of the account.
+        /// The number and the name of the account.
         account: Text<0, 1000>,
         /// The name of the tax.
         tax: Text<0, 1000>,
@@ -125,6 +126,22 @@ impl ErpSide {
             tax_difference: comparison.has(DifferenceKind::Tax).then(|| tax_gaps.sum()),
             lacks_tax,
         }
+    }
+
+    /// The same side without the dates that an ERP puts into an empty field, such as `0001-01-01`.
+    #[must_use]
+    pub fn without_placeholders(mut self, now: Timestamp) -> ErpSide {
+        for entry in &mut self.entries {
+            entry.day.take_if(|day| is_impossible((*day).into(), now));
+        }
+        self
+    }
+}
+
+impl ErpEntry {
+    /// Its tax at all rates.
+    pub(super) fn tax(&self) -> Decimal {
+        self.taxes.iter().map(|posted| posted.tax).sum()
     }
 }
 

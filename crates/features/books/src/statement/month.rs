@@ -63,8 +63,9 @@ impl Month {
         self.zone
     }
 
-    pub(super) fn has_moment(self, moment: Timestamp) -> bool {
-        (self.start..self.end).contains(&moment)
+    /// The date of a moment in its time zone.
+    pub(super) fn day_of(self, moment: Timestamp) -> NaiveDate {
+        time_zone::day(self.zone, moment)
     }
 
     pub(super) fn has_day(self, day: NaiveDate) -> bool {

@@ -2,7 +2,8 @@
 //!
 //! A sweep follows the orders by their times. So no command writes anything for the statement, and
 //! the orders from before an upgrade are read in the same way as new ones. A worker sweeps in the
-//! background, and a statement begins with a sweep of the few orders that the worker has left.
+//! background, and a statement begins with a sweep of the few orders that the worker has left. When the
+//! rules have changed, the sweep starts again from the first order.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -13,8 +14,8 @@ use order_service::db::{self, Db, DbError, Pools, Timestamp};
 use order_service::id::{OrderId, TenantId};
 use order_service::orders::rows::order;
 
-use super::rows::{self, Cursors};
-use super::shop_side::ShopSide;
+use super::rows::{self, Cursors, ShopRow};
+use super::shop_side::{RULES, ShopSide};
 
 /// The orders in one transaction, from each of the two cursors.
 const BATCH: u8 = 100;
@@ -105,8 +106,8 @@ struct Sweep {
     position: Cursors,
     /// The position at which the next sweep would begin.
     stored: Cursors,
-    /// The sides that are yet to be stored, each with the version of its order.
-    batch: Vec<(OrderId, i64, ShopSide)>,
+    /// The rows that are yet to be stored.
+    batch: Vec<ShopRow>,
     is_done: bool,
 }
 
@@ -116,10 +117,17 @@ impl Sweep {
         let settled = now - SETTLING_TIME;
 
         // Orders are read as they stand now, so the first sweep needs none of their earlier changes.
-        let stored = rows::cursors(db, &tenant_id)?.unwrap_or(Cursors {
+        let stored = rows::cursors(db, &tenant_id)?.filter(|stored| stored.rules >= RULES);
+        let stored = stored.unwrap_or(Cursors {
             changed_until: settled,
             ..Cursors::default()
         });
+
+        // A newer release that runs beside this one has to see that older rules have read on.
+        let stored = Cursors {
+            rules: RULES,
+            ..stored
+        };
 
         Ok(Sweep {
             tenant_id,
@@ -164,13 +172,7 @@ impl Sweep {
         self.batch = db.snapshot(|db| {
             let mut batch = Vec::new();
             for order_id in outdated.into_keys() {
-                if let Some(row) = order::find(db, tenant_id, &order_id)? {
-                    batch.push((
-                        order_id,
-                        row.version,
-                        ShopSide::read_from(db, tenant_id, &row)?,
-                    ));
-                }
+                batch.extend(read_order(db, tenant_id, order_id)?);
             }
             Ok(batch)
         })?;
@@ -186,13 +188,36 @@ impl Sweep {
 
         db.transaction(db::LOCK_WAIT, |db| {
             rows::store_cursors(db, &self.tenant_id, &self.stored)?;
-            for (order_id, version, side) in &self.batch {
-                rows::store_shop_side(db, &self.tenant_id, order_id, *version, side)?;
+            for row in &self.batch {
+                row.store(db, &self.tenant_id)?;
             }
             Ok(())
         })?;
 
         self.batch.clear();
         Ok(self)
+    }
+}
+
+/// An order that can't be read gets a row too, so that the statement lists it and the sweep goes on.
+fn read_order(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: OrderId,
+) -> Result<Option<ShopRow>, DbError> {
+    let mut read = || {
+        let Some(order) = order::find(db, tenant_id, &order_id)? else {
+            return Ok(None);
+        };
+        let side = ShopSide::read_from(db, tenant_id, &order)?;
+        Ok(Some(ShopRow::of(order, &side)))
+    };
+
+    match read() {
+        Err(DbError::Bug(error)) => {
+            log::warn!(tenant:% = tenant_id, order:% = order_id, error:%; "the monthly statement leaves out an order that can't be read");
+            ShopRow::unreadable(db, tenant_id, order_id).map(Some)
+        }
+        other => other,
     }
 }

@@ -4,9 +4,11 @@ use std::ops::Range;
 
 use diesel::dsl::{exists, sql};
 use diesel::prelude::*;
-use diesel::sql_types::{self, Bool};
+use diesel::sql_types::{self, Bool, Nullable};
 use model::body::Body;
-use order_service::db::schema::{order_checks, orders, statement_cursors, statement_orders};
+use order_service::db::schema::{
+    order_checks, order_dates, orders, statement_cursors, statement_orders,
+};
 use order_service::db::{Db, DbError, Timestamp, Unprepared, earliest_sql, tenants_where_any};
 use order_service::id::{OrderId, TenantId};
 use order_service::on_db;
@@ -14,7 +16,7 @@ use order_service::orders::rows::order::{self, OrderRow};
 
 use super::OrderSides;
 use super::erp_side::ErpSide;
-use super::shop_side::ShopSide;
+use super::shop_side::{RULES, ShopSide};
 
 // The two writers of a row only ever widen its period, so neither needs to read it first.
 const FIRST_AT: &str = "CASE WHEN excluded.first_at < statement_orders.first_at \
@@ -22,11 +24,15 @@ const FIRST_AT: &str = "CASE WHEN excluded.first_at < statement_orders.first_at 
 const LAST_AT: &str = "CASE WHEN excluded.last_at > statement_orders.last_at \
     THEN excluded.last_at ELSE statement_orders.last_at END";
 
-// Another process may have stored a newer version since this one was read.
-const VERSION: &str = "CASE WHEN excluded.version > statement_orders.version \
-    THEN excluded.version ELSE statement_orders.version END";
-const SHOP: &str = "CASE WHEN excluded.version > statement_orders.version \
-    THEN excluded.shop ELSE statement_orders.shop END";
+/// The new value of a column of the shop's side. Another process may have stored a newer version of
+/// the order since this one was read, or may have newer rules.
+fn if_newer(column: &str) -> String {
+    format!(
+        "CASE WHEN (excluded.version, excluded.rules) \
+         > (statement_orders.version, statement_orders.rules) \
+         THEN excluded.{column} ELSE statement_orders.{column} END"
+    )
+}
 
 /// The orders whose entries begin before the end of a period, and end after its start.
 pub(super) fn orders_in(
@@ -71,16 +77,18 @@ pub(super) fn first_without_erp_side(
     .optional())?)
 }
 
-/// The sides of these orders, sorted by id. An order that no sweep has reached is left out.
+/// The sides of these orders, sorted by id, or only the id if they can't be read. An order that no
+/// sweep has reached is left out.
 pub(super) fn sides_of(
     db: &mut Db,
     tenant_id: &TenantId,
     order_ids: &[OrderId],
-) -> Result<Vec<OrderSides>, DbError> {
+) -> Result<Vec<Result<OrderSides, OrderId>>, DbError> {
     let mut rows: Vec<(OrderId, Option<String>, Option<String>)> = on_db!(db, |conn| Unprepared(
         statement_orders::table
             .filter(statement_orders::tenant_id.eq(tenant_id))
             .filter(statement_orders::order_id.eq_any(order_ids))
+            .filter(statement_orders::version.gt(0))
             .select((
                 statement_orders::order_id,
                 statement_orders::shop,
@@ -90,20 +98,21 @@ pub(super) fn sides_of(
     .load(conn))?;
     rows.sort_unstable();
 
-    let mut sides = Vec::new();
-    for (order_id, shop, erp) in rows {
-        if let Some(shop) = shop {
-            sides.push(OrderSides {
+    let sides = rows.into_iter().map(|(order_id, shop, erp)| {
+        let shop = shop.as_deref().map(order::read);
+        match (shop, erp.as_deref().map(order::read).transpose()) {
+            (Some(Ok(shop)), Ok(erp)) => Ok(OrderSides {
                 order_id,
-                shop: order::read(&shop)?,
-                erp: erp.as_deref().map(order::read).transpose()?,
-            });
+                shop,
+                erp,
+            }),
+            _ => Err(order_id),
         }
-    }
-    Ok(sides)
+    });
+    Ok(sides.collect())
 }
 
-/// The versions of these orders that their rows describe.
+/// The versions of these orders that their rows describe. A row of older rules describes none.
 pub(super) fn versions(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -113,42 +122,82 @@ pub(super) fn versions(
         statement_orders::table
             .filter(statement_orders::tenant_id.eq(tenant_id))
             .filter(statement_orders::order_id.eq_any(order_ids))
+            .filter(statement_orders::rules.ge(RULES))
             .select((statement_orders::order_id, statement_orders::version))
     )
     .load(conn))?)
 }
 
-pub(super) fn store_shop_side(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    order_id: &OrderId,
+/// What a sweep stores of an order.
+pub(super) struct ShopRow {
+    order_id: OrderId,
     version: i64,
-    side: &ShopSide,
-) -> Result<(), DbError> {
-    let times = side.entries.iter().map(|entry| entry.at);
-    let first_at = times.clone().fold(side.ordered_at, Timestamp::min);
-    let last_at = times.fold(side.ordered_at, Timestamp::max);
-    let text = side.to_json().to_string();
+    /// The times that the row's period must include.
+    times: Vec<Timestamp>,
+    /// `None` if the order can't be read.
+    side: Option<String>,
+}
 
-    on_db!(db, |conn| diesel::insert_into(statement_orders::table)
-        .values((
-            statement_orders::tenant_id.eq(tenant_id),
-            statement_orders::order_id.eq(order_id),
-            statement_orders::version.eq(version),
-            statement_orders::first_at.eq(first_at),
-            statement_orders::last_at.eq(last_at),
-            statement_orders::shop.eq(&text),
-        ))
-        .on_conflict((statement_orders::tenant_id, statement_orders::order_id))
-        .do_update()
-        .set((
-            statement_orders::version.eq(sql::<sql_types::BigInt>(VERSION)),
-            statement_orders::shop.eq(sql::<sql_types::Nullable<sql_types::Text>>(SHOP)),
-            statement_orders::first_at.eq(sql::<sql_types::Timestamp>(FIRST_AT)),
-            statement_orders::last_at.eq(sql::<sql_types::Timestamp>(LAST_AT)),
-        ))
-        .execute(conn))?;
-    Ok(())
+impl ShopRow {
+    pub(super) fn of(order: OrderRow, side: &ShopSide) -> ShopRow {
+        let times = side.entries.iter().map(|entry| entry.at);
+        ShopRow {
+            order_id: order.order_id,
+            version: order.version,
+            times: times.chain([side.ordered_at]).collect(),
+            side: Some(side.to_json().to_string()),
+        }
+    }
+
+    /// Such an order may belong to any month from its date to its last change.
+    pub(super) fn unreadable(
+        db: &mut Db,
+        tenant_id: &TenantId,
+        order_id: OrderId,
+    ) -> Result<ShopRow, DbError> {
+        let (version, created_at, updated_at) = on_db!(&mut *db, |conn| orders::table
+            .find((tenant_id, &order_id))
+            .select((orders::version, orders::created_at, orders::updated_at))
+            .first(conn))?;
+        let placed_at: Option<Timestamp> = on_db!(db, |conn| order_dates::table
+            .find((tenant_id, &order_id))
+            .select(order_dates::placed_at)
+            .first(conn))?;
+
+        Ok(ShopRow {
+            order_id,
+            version,
+            times: vec![placed_at.unwrap_or(created_at), updated_at],
+            side: None,
+        })
+    }
+
+    pub(super) fn store(&self, db: &mut Db, tenant_id: &TenantId) -> Result<(), DbError> {
+        let first_at = self.times.iter().copied().min().unwrap_or_default();
+        let last_at = self.times.iter().copied().max().unwrap_or_default();
+
+        on_db!(db, |conn| diesel::insert_into(statement_orders::table)
+            .values((
+                statement_orders::tenant_id.eq(tenant_id),
+                statement_orders::order_id.eq(&self.order_id),
+                statement_orders::version.eq(self.version),
+                statement_orders::rules.eq(RULES),
+                statement_orders::first_at.eq(first_at),
+                statement_orders::last_at.eq(last_at),
+                statement_orders::shop.eq(&self.side),
+            ))
+            .on_conflict((statement_orders::tenant_id, statement_orders::order_id))
+            .do_update()
+            .set((
+                statement_orders::version.eq(sql::<sql_types::BigInt>(&if_newer("version"))),
+                statement_orders::rules.eq(sql::<sql_types::Integer>(&if_newer("rules"))),
+                statement_orders::shop.eq(sql::<Nullable<sql_types::Text>>(&if_newer("shop"))),
+                statement_orders::first_at.eq(sql::<sql_types::Timestamp>(FIRST_AT)),
+                statement_orders::last_at.eq(sql::<sql_types::Timestamp>(LAST_AT)),
+            ))
+            .execute(conn))?;
+        Ok(())
+    }
 }
 
 /// Stores what the check of a locked order has found.
@@ -192,6 +241,8 @@ pub(super) struct Cursors {
     pub(super) created_order_id: OrderId,
     pub(super) changed_until: Timestamp,
     pub(super) changed_order_id: OrderId,
+    /// The [`RULES`] by which the orders up to there were read.
+    pub(super) rules: i32,
 }
 
 impl Cursors {
@@ -207,19 +258,21 @@ impl Cursors {
             created_order_id,
             changed_until,
             changed_order_id,
+            rules: self.rules,
         }
     }
 }
 
 /// The tenants that have a new or changed order between their cursors and this time. So are those
-/// whose cursor is past it, because the clock was set back.
+/// whose cursor is past it, because the clock was set back, and those that older rules have read.
 pub(super) fn tenants_to_sweep(db: &mut Db, until: Timestamp) -> Result<Vec<TenantId>, DbError> {
-    let cursor = |column: &str| {
+    let stored = |column: &str| {
         format!(
-            "coalesce((SELECT {column} FROM statement_cursors \
-             WHERE statement_cursors.tenant_id = tenants.tenant_id), '1970-01-01 00:00:00')"
+            "(SELECT {column} FROM statement_cursors \
+             WHERE statement_cursors.tenant_id = tenants.tenant_id)"
         )
     };
+    let cursor = |column| format!("coalesce({}, '1970-01-01 00:00:00')", stored(column));
     let (created_until, changed_until) = (cursor("created_until"), cursor("changed_until"));
     let is_new = format!("orders.created_at > {created_until}");
     let is_changed = format!("orders.version > 1 AND orders.updated_at > {changed_until}");
@@ -232,6 +285,7 @@ pub(super) fn tenants_to_sweep(db: &mut Db, until: Timestamp) -> Result<Vec<Tena
         ),
         format!("{created_until} > $1"),
         format!("{changed_until} > $1"),
+        format!("{} < {RULES}", stored("rules")),
     ];
     tenants_where_any(db, &conditions, until)
 }

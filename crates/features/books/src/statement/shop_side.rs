@@ -6,9 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use ledger::tax::{self, TaxByRate};
 use ledger::{Ledger, RefundEntry, tolerance};
 use model::body::{CountryCode, CurrencyCode, Instant, List, SignedDecimal, Text};
+use model::money::sum;
 use model::order::{MAX_LINES, Order, OrderLine};
 use model::payment::Payment;
 use model::refund::Refund;
+use model::time::is_impossible;
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::id::TenantId;
 use order_service::orders::rows::order::{self, OrderRow};
@@ -17,6 +19,23 @@ use order_service::orders::stored_ledger;
 use rust_decimal::Decimal;
 
 use super::Kind;
+
+/// The version of the rules in this file and of those that it takes from the ledger. Raise it when
+/// an unchanged order gets another side, so that the [sweep](super::refresh) rebuilds the stored ones.
+pub(super) const RULES: i32 = 1;
+
+model::token_enum! {
+    /// What the shop doesn't state of an entry.
+    #[derive(PartialOrd, Ord)]
+    pub enum Unknown {
+        /// The order's total. Its entry has the amount zero.
+        Total = "total",
+        /// The rates. The entry has one part with all its tax.
+        Rates = "rates",
+        /// The tax. The entry has one part, with only its amount.
+        Tax = "tax",
+    }
+}
 
 model::body! {
     /// The shop's side of an order, as it stands now.
@@ -31,6 +50,8 @@ model::body! {
         ordered_at: Instant,
         /// The order itself, its credits and its money.
         entries: List<ShopEntry, 0, MAX_LINES>,
+        /// How far the rounding of its lines can move its tax.
+        tax_tolerance: SignedDecimal<15, 6> = 0,
     }
 
     /// An order, a credit, or a movement of money.
@@ -45,6 +66,8 @@ model::body! {
         method: Option<Text<1, 255>>,
         /// The parts of `amount` by tax rate, unless it's money.
         parts: List<Part, 0, MAX_LINES>,
+        /// What the shop doesn't state, if anything.
+        unknown: Option<Unknown>,
     }
 
     /// The part of an entry that has one tax rate.
@@ -69,7 +92,11 @@ impl ShopSide {
     ) -> Result<ShopSide, DbError> {
         let ledger = &stored_ledger::load(db, tenant_id, row)?;
         let order = ledger.order();
-        let ordered_at = order.placed_at.unwrap_or(row.created_at);
+        let is_possible = |time: &Timestamp| !is_impossible(*time, row.updated_at);
+        let ordered_at = order
+            .placed_at
+            .filter(is_possible)
+            .unwrap_or(row.created_at);
         let restated = tax::restated(order.clone());
         let refunded_at = refund_dates(db, tenant_id, row, ledger, ordered_at)?;
 
@@ -77,7 +104,16 @@ impl ShopSide {
         let mut entries = turnover(ledger, &restated, &credits, ordered_at);
         entries.extend(credits);
         entries.extend(money(db, tenant_id, row, ledger, &refunded_at, ordered_at)?);
-        entries.retain(|entry| !entry.amount.is_zero() || !entry.parts.is_empty());
+        entries.retain(|entry| {
+            !entry.amount.is_zero() || !entry.parts.is_empty() || entry.unknown.is_some()
+        });
+        for entry in entries.iter_mut().filter(|entry| !is_possible(&entry.at)) {
+            entry.at = ordered_at;
+        }
+
+        // A check allows this much for each rate.
+        let of_rate = tolerance::tax_of_sale(order.minor_unit(), order.items.len());
+        let rates: BTreeSet<Decimal> = order.items.iter().flat_map(rates).collect();
 
         let number = (order.external_order_number.as_deref())
             .or(order.external_order_id.as_deref())
@@ -88,7 +124,41 @@ impl ShopSide {
             country: taxed_country(order).map(str::to_owned),
             ordered_at,
             entries,
+            tax_tolerance: of_rate * Decimal::from(rates.len().max(1)),
         })
+    }
+}
+
+impl ShopEntry {
+    /// Its tax at all rates, as far as that is known.
+    pub(super) fn tax(&self) -> Decimal {
+        self.parts.iter().map(|part| part.tax).sum()
+    }
+
+    /// An order or a credit that is divided by rate.
+    fn by_rate(kind: Kind, at: Timestamp, amount: Decimal, parts: Vec<Part>) -> ShopEntry {
+        ShopEntry {
+            kind,
+            at,
+            amount,
+            method: None,
+            parts,
+            unknown: None,
+        }
+    }
+
+    /// An order or a credit whose rates aren't known. Its `tax` may be.
+    fn undivided(kind: Kind, at: Timestamp, amount: Decimal, tax: Option<Decimal>) -> ShopEntry {
+        let whole = Part {
+            rate: None,
+            amount,
+            tax: tax.unwrap_or_default(),
+            net: tax.map_or_default(|tax| amount - tax),
+        };
+        ShopEntry {
+            unknown: Some(tax.map_or(Unknown::Tax, |_| Unknown::Rates)),
+            ..ShopEntry::by_rate(kind, at, amount, vec![whole])
+        }
     }
 }
 
@@ -142,23 +212,40 @@ fn turnover(
         return credits.iter().map(as_turnover).collect();
     }
     let Some(amount) = ledger.balance().total else {
-        return Vec::new();
+        return vec![ShopEntry {
+            unknown: Some(Unknown::Total),
+            ..ShopEntry::by_rate(kind, at, Decimal::ZERO, Vec::new())
+        }];
+    };
+    let Some(tax) = tax::of_order(ledger.order()) else {
+        return vec![ShopEntry::undivided(
+            kind,
+            at,
+            amount,
+            whole_tax(ledger.order()),
+        )];
     };
 
     let lines = restated.items.iter();
-    let priced = lines
-        .filter_map(|line| Some((line, restated.price_of(line, line.qty)?)))
-        // No order has a higher total, and sums of higher amounts could overflow.
-        .filter(|(_, price)| price.abs() < Decimal::from(10_u64.pow(15)));
-    let tax = tax::of_order(ledger.order()).unwrap_or_default();
+    let priced = lines.filter_map(|line| Some((line, restated.price_of(line, line.qty)?)));
     let parts = parts(amount, priced, &tax, restated);
-    vec![ShopEntry {
-        kind,
-        at,
-        amount,
-        method: None,
-        parts,
-    }]
+    vec![ShopEntry::by_rate(kind, at, amount, parts)]
+}
+
+/// The tax that an order states in its totals, or else on its lines.
+fn whole_tax(order: &Order) -> Option<Decimal> {
+    if let Some(stated) = order.totals.as_ref()?.tax {
+        return Some(stated);
+    }
+    if order.items.iter().all(|line| line.taxes.is_empty()) {
+        return None;
+    }
+
+    let lines = order.items.iter();
+    let tax = sum(lines.map(|line| tax::line_tax(line, order.prices_include_tax)))?;
+
+    // No order has a higher total, and sums of higher amounts could overflow.
+    (tax.abs() < Decimal::from(10_u64.pow(15))).then(|| tax::rounded(tax, order.minor_digits()))
 }
 
 fn credits(ledger: &Ledger, restated: &Order, refunded_at: &[Timestamp]) -> Vec<ShopEntry> {
@@ -171,22 +258,17 @@ fn credits(ledger: &Ledger, restated: &Order, refunded_at: &[Timestamp]) -> Vec<
             continue;
         };
 
-        // Without its tax, a credit can't be divided among the lines either.
-        let known = taxes.iter().find(|one| std::ptr::eq(one.refund, refund));
-        let lines = known.map(|_| tax::parts_of_credit(&credit, &earlier, restated));
-        let lines = lines
-            .into_iter()
-            .flatten()
-            .map(|part| (part.line, part.amount));
-        let tax = known.map_or_default(|one| one.tax.clone());
+        let (kind, amount) = (Kind::Credits, credit.amount);
 
-        entries.push(ShopEntry {
-            kind: Kind::Credits,
-            at: *at,
-            amount: credit.amount,
-            method: None,
-            parts: parts(credit.amount, lines, &tax, restated),
-        });
+        // Without its tax, a credit can't be divided among the lines either.
+        if let Some(known) = taxes.iter().find(|one| std::ptr::eq(one.refund, refund)) {
+            let lines = tax::parts_of_credit(&credit, &earlier, restated).into_iter();
+            let lines = lines.map(|part| (part.line, part.amount));
+            let parts = parts(amount, lines, &known.tax, restated);
+            entries.push(ShopEntry::by_rate(kind, *at, amount, parts));
+        } else {
+            entries.push(ShopEntry::undivided(kind, *at, amount, None));
+        }
         earlier.push(credit);
     }
     entries
@@ -275,6 +357,7 @@ fn money(
         amount,
         method,
         parts: Vec::new(),
+        unknown: None,
     };
 
     let mut entries = Vec::new();

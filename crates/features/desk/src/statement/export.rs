@@ -5,7 +5,7 @@ use actix_web::HttpResponse;
 use books::statement::figures::{Figure, Line};
 use books::statement::{Contribution, Kind, Month, MonthReader, OrderSides, Statement};
 use order_service::connections::time_zone;
-use order_service::db::Timestamp;
+use order_service::id::OrderId;
 use order_service::problem::Problem;
 
 use super::words::{self, Section, in_currency};
@@ -13,30 +13,27 @@ use crate::audit_log;
 use crate::request::DeskContext;
 use crate::table::{self, Batch, Cell, Rows, Sheet};
 
-/// The columns before the amounts.
-const DETAILS: [&str; 6] = [
-    "order",
-    "number",
-    "orderDate",
-    "country",
-    "documents",
-    "currency",
+/// The columns before the amounts, each with its name in a CSV file and its heading in a workbook.
+const DETAILS: [(&str, &str); 6] = [
+    ("order", "Order ID"),
+    ("number", "Order number"),
+    ("orderDate", "Order date"),
+    ("country", "Country"),
+    ("documents", "Posted documents"),
+    ("currency", "Currency"),
 ];
 
-const TAXES: [(&str, Figure); 3] = [
-    ("taxShop", Figure::ShopTax),
-    ("taxErp", Figure::ErpTax),
-    ("taxDifference", Figure::TaxDifference),
-];
+/// The column after the amounts.
+const NOTES: (&str, &str) = ("notes", "Notes");
 
 const SUMMARY_COLUMNS: &[&str] = &[
-    "month",
-    "currency",
-    "section",
-    "figure",
-    "amount",
-    "tax",
-    "withoutTax",
+    "Month",
+    "Currency",
+    "Section",
+    "Figure",
+    "Amount",
+    "Tax",
+    "Without tax",
 ];
 
 /// An export in progress.
@@ -47,7 +44,6 @@ struct Download {
 
 struct Progress {
     month: Month,
-    began_at: Timestamp,
     reader: MonthReader,
     /// The figures that have a column.
     figures: Vec<Figure>,
@@ -60,17 +56,29 @@ pub async fn download(context: DeskContext) -> Result<HttpResponse, Problem> {
     let file = audit_log::record_export(&context, &["month"]).await?;
     let file = file.replace('.', &format!("-{month}."));
 
-    let (names, figures): (Vec<String>, Vec<Figure>) = amount_columns().unzip();
-    let columns: Vec<&str> = DETAILS
-        .into_iter()
-        .chain(names.iter().map(String::as_str))
-        .collect();
+    let mut columns = Vec::from(DETAILS.map(|(name, heading)| (name.into(), heading.into())));
+    let mut figures = Vec::new();
+    for &kind in Kind::ALL {
+        for &line in Line::ALL {
+            let figure = Figure::Bridge(kind, line);
+            columns.push((format!("{kind}{line}"), words::label(&figure)));
+            figures.push(figure);
+        }
+    }
+    columns.push((NOTES.0.to_owned(), NOTES.1.to_owned()));
+
+    let (names, headings): (Vec<String>, Vec<String>) = columns.into_iter().unzip();
+    let columns = if table::is_workbook(&file) {
+        headings
+    } else {
+        names
+    };
+    let columns: Vec<&str> = columns.iter().map(String::as_str).collect();
 
     let begin = context.read(move |db, tenant_id| {
         let reader = MonthReader::open(db, tenant_id, month)?;
         Ok(Progress {
             month,
-            began_at: db.now()?,
             statement: Statement::begin(db, tenant_id, &reader)?,
             reader,
             figures,
@@ -80,16 +88,6 @@ pub async fn download(context: DeskContext) -> Result<HttpResponse, Problem> {
     table::download(&file, &columns, Download { context, progress }, next_batch).await
 }
 
-/// Each line of each bridge, such as `turnoverNotPostedYet`, and the taxes.
-fn amount_columns() -> impl Iterator<Item = (String, Figure)> {
-    let bridge = |kind: &'static Kind| {
-        let lines = Line::ALL.iter();
-        lines.map(move |line| (format!("{kind}{line}"), Figure::Bridge(*kind, *line)))
-    };
-    let taxes = TAXES.map(|(name, figure)| (name.to_owned(), figure));
-    Kind::ALL.iter().flat_map(bridge).chain(taxes)
-}
-
 async fn next_batch(download: Download) -> Result<(Batch, Option<Download>), Problem> {
     let Download {
         context,
@@ -97,20 +95,26 @@ async fn next_batch(download: Download) -> Result<(Batch, Option<Download>), Pro
     } = download;
 
     let read = context.read(move |db, tenant_id| {
-        let mut rows = Rows::new();
-        for contribution in progress.reader.next_batch(db, tenant_id)? {
-            rows.push(progress.cells(&contribution));
-            progress.statement.add(contribution);
-        }
+        let batch = progress.reader.next_batch(db, tenant_id)?;
+        let contributions = batch.contributions.iter().map(|one| progress.cells(one));
+        let unreadable = batch
+            .unreadable
+            .iter()
+            .map(|id| progress.cells_of_unreadable(id));
+
+        let rows: Rows = contributions.chain(unreadable).collect();
+        progress.statement.add(batch);
         Ok((rows, progress))
     });
     let (rows, progress) = read.await?;
 
-    if progress.reader.is_done() {
-        let appendix = Some(progress.summary());
-        return Ok((Batch { rows, appendix }, None));
-    }
-    Ok((rows.into(), Some(Download { context, progress })))
+    let is_done = progress.reader.is_done();
+    let batch = Batch {
+        rows,
+        sheet_name: Some("Orders"),
+        appendix: is_done.then(|| progress.summary()),
+    };
+    Ok((batch, (!is_done).then_some(Download { context, progress })))
 }
 
 /// The numbers of an order's posted documents in any month, separated by spaces.
@@ -136,35 +140,61 @@ impl Progress {
             let sum = figures.get(figure);
             Cell::Number(sum.map(|sum| in_currency(sum.amount, &shop.currency)))
         });
-        details.into_iter().chain(amounts).collect()
+        let notes = figures.keys().filter_map(|figure| match figure {
+            Figure::Caveat(caveat) => Some(words::of_caveat(*caveat)),
+            _ => None,
+        });
+        let notes = Cell::Text(notes.collect::<Vec<_>>().join("; "));
+
+        details.into_iter().chain(amounts).chain([notes]).collect()
+    }
+
+    fn cells_of_unreadable(&self, order_id: &OrderId) -> Vec<Cell> {
+        let mut cells = vec![order_id.as_str().into()];
+        cells.resize(DETAILS.len() + self.figures.len(), Cell::Number(None));
+        cells.push(words::UNREADABLE.into());
+        cells
     }
 
     fn summary(&self) -> Sheet {
         let month = self.month.to_string();
         let mut rows = Rows::new();
 
+        let zone = self.month.zone();
+        let computed_at = self.reader.opened_at().and_utc().with_timezone(&zone);
+        let mut notes = vec![format!(
+            "Computed on {}, {zone} time. Later edits change these figures.",
+            computed_at.format("%F %R")
+        )];
+        notes.extend(words::omissions(&self.statement));
+
         for (code, sums) in &self.statement.currencies {
             for (figure, sum) in &sums.figures {
-                let has_tax = matches!(figure, Figure::ShopRate { .. });
-                rows.push(vec![
-                    month.as_str().into(),
-                    code.as_str().into(),
-                    Section::of(figure).title().into(),
-                    Cell::Text(words::label(figure)),
-                    Cell::Number(Some(in_currency(sum.amount, code))),
-                    Cell::Number(has_tax.then(|| in_currency(sum.tax, code))),
-                    Cell::Number(has_tax.then(|| in_currency(sum.net, code))),
-                ]);
+                if let Figure::Caveat(caveat) = figure {
+                    notes.push(format!(
+                        "{code}: {}",
+                        words::about_caveat(*caveat, sum.amount)
+                    ));
+                    continue;
+                }
+
+                let names: [&str; 4] = [
+                    &month,
+                    code,
+                    Section::of(figure).title(),
+                    &words::label(figure),
+                ];
+                let values = words::values(figure, *sum, code).into_iter().rev();
+                let names = names.into_iter().map(Cell::from);
+                rows.push(names.chain(values.map(Cell::Number)).collect());
             }
         }
 
-        let zone = self.month.zone();
-        let computed_at = self.began_at.and_utc().with_timezone(&zone).format("%F %R");
-        let computed =
-            format!("Computed on {computed_at}, {zone} time. Later edits change these figures.");
-        rows.extend([Vec::new(), vec![Cell::Text(computed)]]);
-        for caveat in words::caveats(&self.statement) {
-            rows.push(vec![Cell::Text(caveat)]);
+        let explained =
+            |line: &Line| format!("{}: {}", words::of_line(*line), words::about_line(*line));
+        for paragraph in [notes, Line::ALL.iter().map(explained).collect()] {
+            rows.push(Vec::new());
+            rows.extend(paragraph.into_iter().map(|text| vec![Cell::Text(text)]));
         }
 
         Sheet {

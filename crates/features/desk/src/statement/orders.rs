@@ -39,7 +39,7 @@ struct Query {
 
 struct Row {
     order: OrderSides,
-    amounts: Vec<Decimal>,
+    amounts: Vec<Option<Decimal>>,
 }
 
 impl Row {
@@ -53,12 +53,13 @@ impl Page {
         link(self.query.month, &self.query.currency, &self.query.figure)
     }
 
-    /// The headings of the amounts. Only the shop's figures by rate have several.
+    /// The headings of the amounts. A caveat has none, and the shop's figures by rate have several.
     fn columns(&self) -> &'static [&'static str] {
-        if self.rows.iter().any(|row| row.amounts.len() > 1) {
-            return Section::ShopRates.columns();
+        match self.rows.first().map(|row| row.amounts.len()) {
+            None | Some(0) => &[],
+            Some(1) => &["Amount"],
+            Some(_) => Section::ShopRates.columns(),
         }
-        &["Amount"]
     }
 }
 
@@ -105,7 +106,7 @@ impl Query {
 
         let mut rows = Vec::new();
         while !reader.is_done() && rows.len() <= LIMIT {
-            for one in reader.next_batch(db, tenant_id)? {
+            for one in reader.next_batch(db, tenant_id)?.contributions {
                 let found = one.figures.into_iter().find(|(figure, _)| {
                     *is_wanted
                         .entry(figure.clone())

@@ -19,6 +19,9 @@ const MAX_TEXT: usize = 32_767;
 /// Wide enough for a time, which a narrower column would show as `###`.
 const COLUMN_WIDTH: u8 = 18;
 
+/// No text makes its column wider than this.
+const MAX_COLUMN_WIDTH: u8 = 60;
+
 /// Hands over what the library writes. It needs no temporary file, which a container with a
 /// read-only file system couldn't create.
 struct Output(Sender<Vec<u8>>);
@@ -60,16 +63,18 @@ impl Writer {
         }
     }
 
-    fn add_sheet(&mut self, name: Option<&str>) -> Result<(), XlsxError> {
+    /// Its columns are wide enough for the texts in its `first_rows`.
+    fn add_sheet(&mut self, name: Option<&str>, first_rows: &[Vec<Cell>]) -> Result<(), XlsxError> {
         let sheet = self.workbook.add_worksheet_with_streaming()?;
         if let Some(name) = name {
             sheet.set_name(name)?;
         }
         sheet.set_freeze_panes(1, 0)?;
         for (column, _) in (0..ColNum::MAX).zip(&self.columns) {
-            sheet.set_column_width(column, COLUMN_WIDTH)?;
+            sheet.set_column_width(column, width_of(column, first_rows))?;
         }
-        sheet.write_row_with_format(0, 0, &self.columns, &Format::new().set_bold())?;
+        let heading = Format::new().set_bold().set_text_wrap();
+        sheet.write_row_with_format(0, 0, &self.columns, &heading)?;
 
         self.sheets += 1;
         self.next_row = 1;
@@ -79,13 +84,13 @@ impl Writer {
     fn write(&mut self, batch: &Batch, is_last: bool) -> Result<(), XlsxError> {
         if let Some(output) = self.output.take() {
             self.workbook.save_to_writer_start(output)?;
-            self.add_sheet(None)?;
+            self.add_sheet(batch.sheet_name, &batch.rows)?;
         }
 
         self.write_rows(&batch.rows)?;
         if let Some(sheet) = &batch.appendix {
             self.columns = sheet.columns.iter().map(|&name| name.to_owned()).collect();
-            self.add_sheet(Some(sheet.name))?;
+            self.add_sheet(Some(sheet.name), &sheet.rows)?;
             self.write_rows(&sheet.rows)?;
         }
 
@@ -98,7 +103,7 @@ impl Writer {
     fn write_rows(&mut self, rows: &Rows) -> Result<(), XlsxError> {
         for row in rows {
             if self.next_row == self.rows_per_sheet {
-                self.add_sheet(None)?;
+                self.add_sheet(None, rows)?;
             }
             let sheet = self.workbook.worksheet_from_index(self.sheets - 1)?;
             for (column, cell) in (0..ColNum::MAX).zip(row) {
@@ -115,6 +120,18 @@ impl Encoder for Writer {
         self.write(batch, is_last).map_err(io::Error::other)?;
         Ok(self.written.try_iter().flatten().collect())
     }
+}
+
+/// The last text of a row needs no room, because it runs on into the empty cells beside it.
+fn width_of(column: ColNum, rows: &[Vec<Cell>]) -> u8 {
+    let lengths = rows.iter().map(|row| match row.get(usize::from(column)..) {
+        Some([Cell::Text(text), _, ..]) => text.chars().count() + 2,
+        _ => 0,
+    });
+    let widest = u8::try_from(lengths.max().unwrap_or_default());
+    widest
+        .unwrap_or(u8::MAX)
+        .clamp(COLUMN_WIDTH, MAX_COLUMN_WIDTH)
 }
 
 fn write_cell(

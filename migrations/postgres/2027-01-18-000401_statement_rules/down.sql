@@ -1,0 +1,6 @@
+DO $$ BEGIN
+
+ALTER TABLE statement_cursors DROP COLUMN rules;
+ALTER TABLE statement_orders DROP COLUMN rules;
+
+END $$;
