@@ -304,7 +304,6 @@ impl ResolveIssue {
             return Ok(self.output("done"));
         };
 
-        // The ledger may reject the answer, so it is asked before anything is written.
         let update = match questions::event_of_answer(&question.issue, answer) {
             Some(event) => Some(Update::new(tx.db, tenant_id, &order, event)?),
             None => None,

@@ -33,11 +33,11 @@ pub struct NewLevel {
 pub enum PutAll {
     /// Each quantity is stored, unless a newer figure of the ERP was.
     Stored,
-    /// Nothing has changed, because these SKUs have these larger quantities reserved.
+    /// These SKUs have these larger quantities reserved. The caller must roll back.
     BelowReserved(BTreeMap<String, Quantity>),
 }
 
-/// Sets all of these levels or none, in the caller's transaction. Each SKU may occur only once.
+/// Sets all of these levels, in the caller's transaction. Each SKU may occur only once.
 pub fn put_all(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -60,10 +60,8 @@ pub fn put_all(
     let skus: Vec<&str> = rows.iter().map(|row| row.sku).collect();
     let locked = lock(db, tenant_id, &skus)?;
 
-    // A rejection is committed, so it has to take the inserts back.
     let rejected = below_reserved(db, tenant_id, &rows, now)?;
     if !rejected.is_empty() {
-        delete(db, tenant_id, &created)?;
         return Ok(PutAll::BelowReserved(rejected));
     }
 
@@ -152,17 +150,5 @@ fn update(db: &mut Db, rows: &[NewStock<'_>]) -> Result<(), DbError> {
     for row in rows {
         row.update(db)?;
     }
-    Ok(())
-}
-
-fn delete(db: &mut Db, tenant_id: &TenantId, skus: &BTreeSet<String>) -> Result<(), DbError> {
-    let skus: Vec<&str> = skus.iter().map(String::as_str).collect();
-
-    on_db!(db, |conn| diesel::delete(
-        stock::table
-            .filter(stock::tenant_id.eq(tenant_id))
-            .filter(stock::sku.eq_any(&skus))
-    )
-    .execute(conn))?;
     Ok(())
 }
