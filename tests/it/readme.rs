@@ -56,7 +56,7 @@ fn readme_links_to_the_files_that_have_the_handlers_and_main() {
 fn every_requirement_links_to_a_test_that_exists() {
     let page = include_str!("../../docs/how-it-works.md");
     let requirements = between(page, "| Requirement |", "### Where we differ");
-    let link = Regex::new(r"\[`(\w+)`\]\(\.\./(tests/.+?)\)").expect("the pattern is valid");
+    let link = Regex::new(r"\[`(\w+)`\]\(\.\./(.+?)\)").expect("the pattern is valid");
 
     let is_requirement = |line: &&str| line.starts_with("| ") && line.contains("](");
     let rows: Vec<&str> = requirements.lines().filter(is_requirement).collect();

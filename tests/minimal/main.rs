@@ -276,7 +276,7 @@ async fn no_response_may_be_cached(dialect: Dialect) {
 }
 
 #[db_test]
-async fn only_its_client_sees_an_operation(dialect: Dialect) {
+async fn each_client_has_its_own_keys_and_operations(dialect: Dialect) {
     let database = &Database::empty(dialect);
     let example = Example::start(database);
     let created = example.create("key", &order("ABC", 2)).await.expect(201);
@@ -289,6 +289,10 @@ async fn only_its_client_sees_an_operation(dialect: Dialect) {
     example.client("alice").get(path).await.expect(200);
     example.client("bob").get(path).await.expect(404);
     example.client("eve").get(path).await.expect(401);
+
+    let bob = example.client("bob");
+    let other = bob.post(ORDERS, "key", &order("ABC", 2)).await.expect(201);
+    assert_ne!(other.json()["orderId"], created.json()["orderId"]);
 }
 
 #[db_test]

@@ -87,16 +87,36 @@ fn an_expired_lease_restarts_the_window() {
 #[test]
 fn an_unresolved_message_is_looked_up_but_never_sent() {
     let database = &with_message();
-    database.execute(&format!(
-        "UPDATE outbox SET failures = 5, missing_since = {LONG_AGO}"
-    ));
+    use_up_attempts(database);
 
     assert_eq!(attempt(database, &missing, &accept), ["find"]);
+    pass_window(database);
+    assert_eq!(attempt(database, &missing, &accept), ["find"]);
     assert_eq!(status(database), "unresolved");
+}
+
+#[test]
+fn a_resumed_message_is_not_sent_if_someone_has_entered_it_by_hand() {
+    let database = &with_message();
+    use_up_attempts(database);
+
+    database.execute("UPDATE outbox SET failures = 0");
 
     let found = &|| Ok(Some("SO-1".into()));
     assert_eq!(attempt(database, found, &accept), ["find"]);
     assert_eq!(status(database), "succeeded");
+}
+
+#[test]
+fn a_rejection_is_final_once_a_person_has_cleared_the_doubt() {
+    let database = &with_message();
+    use_up_attempts(database);
+
+    database.execute("UPDATE outbox SET failures = 0, is_in_doubt = FALSE");
+
+    let reject = &|| Err(SendError::Rejected("no such product".into()));
+    assert_eq!(attempt(database, &missing, reject), ["send"]);
+    assert_eq!(status(database), "failed");
 }
 
 #[test]
@@ -221,6 +241,14 @@ fn deliver(database: &Database, timeout: Duration, find: Find, send: Send) -> Ve
 
     worker.deliver_next(&mut connect(database)).unwrap();
     worker.erp.calls.take()
+}
+
+fn use_up_attempts(database: &Database) {
+    let refused = &|| Err(SendError::NotSent("refused".into()));
+    for _ in 0..5 {
+        assert_eq!(attempt(database, &missing, refused), ["send"]);
+    }
+    assert_eq!(status(database), "unresolved");
 }
 
 fn pass_window(database: &Database) {

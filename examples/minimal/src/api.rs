@@ -199,7 +199,8 @@ async fn get_operation(
 
 /// List the ERP's sales orders
 ///
-/// Shows the latest 100 sales orders in the demo ERP, so that you can look for duplicates.
+/// Shows the latest 100 sales orders in the demo ERP, whoever ordered them, so that you can look for
+/// duplicates. Delete this route when you replace that ERP.
 #[utoipa::path(
     get,
     path = "/erp/sales-orders",

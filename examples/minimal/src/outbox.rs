@@ -13,6 +13,9 @@ use super::idempotency::{Claim, Dialect};
 
 /// Adds a message in the command's transaction, so that it exists if and only if the command
 /// commits. A command has one message, and returns a `pending` response with it.
+///
+/// No two messages may share a `reference`, or a lookup would take one for the other. If a record
+/// can have several messages, use the claim's ID.
 pub fn enqueue(db: &mut Db, claim: &Claim, reference: &str, payload: &Value) -> QueryResult<()> {
     diesel::insert_into(outbox::table)
         .values((
@@ -30,12 +33,12 @@ pub fn enqueue(db: &mut Db, claim: &Claim, reference: &str, payload: &Value) -> 
 #[derive(Queryable)]
 pub struct Message {
     pub operation_id: String,
-    /// Our permanent ID for the record. The ERP stores it, so that a lookup can find the record.
+    /// Its permanent ID. The ERP stores it with the record that it creates, for lookups.
     pub reference: String,
     pub payload: String,
     /// How many sends and lookups have failed.
     pub failures: i32,
-    /// Whether any send has had an unknown outcome. If so, the ERP may have the record.
+    /// Whether the ERP may have the record, as after a send with an unknown outcome.
     pub is_in_doubt: bool,
     /// Since when every lookup has said that the ERP doesn't have the record.
     pub missing_since: Option<NaiveDateTime>,

@@ -92,7 +92,7 @@ impl<E: Erp> Worker<E> {
     fn attempt(&self, lease: &Lease) -> Attempt {
         let (message, timeout) = (&lease.message, self.policy.timeout);
 
-        if message.is_in_doubt || self.has_given_up(message) {
+        if message.is_in_doubt {
             match self.erp.find(&message.reference, timeout) {
                 Ok(Some(erp_id)) => return Attempt::Finished(Verdict::Accepted { erp_id }),
                 Err(reason) => return Attempt::LookupFailed(reason),
@@ -157,13 +157,15 @@ impl<E: Erp> Worker<E> {
             }
         };
 
-        let message = &lease.message;
         let status = if self.has_given_up(message) {
+            // From now on, a person may enter the record by hand.
+            message.is_in_doubt = true;
             Status::Unresolved
         } else {
             Status::Processing
         };
 
+        let message = &lease.message;
         if lease.release(db, now + self.backoff(message))? {
             idempotency::update_status(db, &message.operation_id, status, reason.as_deref())?;
         }
@@ -184,7 +186,7 @@ impl<E: Erp> Worker<E> {
         (self.on_verdict)(db, &lease.message.reference, verdict)
     }
 
-    /// Lookups go on after this, because the record may still appear, or be entered by hand.
+    /// Lookups go on after this, because the record may still appear.
     fn has_given_up(&self, message: &Message) -> bool {
         message.failures >= self.policy.max_failures
     }
