@@ -15,7 +15,6 @@ use super::{NewStock, Quantity, Row, lock, reserved};
 use crate::db::schema::stock;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
-use crate::on_db;
 
 /// The new quantity on hand of one SKU.
 #[derive(Clone, Debug)]
