@@ -244,7 +244,7 @@ impl NewRefund {
 
 /// Whether a refund that leaves this ledger ends its order. A cancellation that is on its way, or
 /// that the ERP has declined, is not made again.
-pub(super) fn should_cancel(ledger: &Ledger) -> bool {
+fn should_cancel(ledger: &Ledger) -> bool {
     let state = ledger.state();
     let is_wanted = state.is_active() && state.cancelled_by().is_none();
 

@@ -62,6 +62,7 @@ pub mod withdraw_refund;
 #[cfg(test)]
 mod tests;
 
+pub use submit::rehearsal::{Forecast, Step};
 pub use submit::{CommandRequest, Service};
 
 /// Every command that has a route. Searching by idempotency key and the OpenAPI spec use this list.

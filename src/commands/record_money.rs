@@ -30,10 +30,6 @@ use crate::orders::stored_ledger;
 use crate::orders::unrecorded_money::MoneyKind;
 use crate::problem::{Code, Problem};
 
-mod preview;
-
-pub use preview::Preview;
-
 /// The order, and the money that has moved.
 #[derive(Clone, Debug)]
 pub struct RecordMoney {

@@ -23,6 +23,7 @@ use crate::problem::{Code, Problem};
 mod erp_cache;
 mod job;
 mod parse;
+pub(super) mod rehearsal;
 
 use erp_cache::ErpCache;
 use job::Job;

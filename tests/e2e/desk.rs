@@ -2,6 +2,7 @@
 //! needs Chromium and Node.js.
 
 mod accessibility;
+mod back;
 mod browser;
 mod decisions;
 mod money;

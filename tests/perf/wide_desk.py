@@ -99,7 +99,8 @@ class Desk:
 
     def address(self) -> None:
         page = self.get(f"/desk/orders/{self.timer.new_order()['orderId']}/address?kind=shipping")
-        self.submit(find(page, "/address$"), lines="Hauptstraße 1")
+        address = {"lastName": "Novak", "lines": "Hauptstraße 1", "postalCode": "53111", "city": "Bonn"}
+        self.submit(find(page, "/address$"), **address)
 
     def cancel(self) -> None:
         self.submit(find(self.page_of(self.timer.new_order()["orderId"]), "/cancel$"), reason="Ordered twice.")

@@ -101,7 +101,11 @@ impl Job {
     }
 
     /// The second step of [`idempotency::run`], after the key has been claimed.
-    fn execute(&self, db: &mut Db, now: Timestamp) -> Result<CommandOutput, CommandError> {
+    pub(super) fn execute(
+        &self,
+        db: &mut Db,
+        now: Timestamp,
+    ) -> Result<CommandOutput, CommandError> {
         let has_erp = self.erps.has_erp(db, &self.request.tenant_id)?;
         let mut tx = Tx {
             db,

@@ -32,7 +32,7 @@ fn the_erp_gets_what_was_meant(locale: &str, march_2: &str, required: &str) {
 
         let cases = [
             ("12,50", "12.50"),
-            ("12.50", "12.50"),
+            ("12.50 EUR", "12.50"),
             ("1.200,00", "1200.00"),
             ("1,200.00", "1200.00"),
         ];

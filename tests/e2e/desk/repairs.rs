@@ -111,7 +111,7 @@ fn an_address_is_corrected_and_the_order_is_resent() {
             browser.fill("Country code", "Germany").await;
             browser.fill("Postal code", "53111").await;
             browser.click("Save and resend").await;
-            assert_snapshot!(browser.text_of(".notice.bad").await, @"Check the 'country' field. This must be an ISO 3166-1 alpha-2 country code, such as SK.");
+            assert_snapshot!(browser.text_of(".notice.bad").await, @"Nothing was changed. Check the 'country' field. This must be an ISO 3166-1 alpha-2 country code, such as SK.");
             browser.fill("Country code", "DE").await;
             browser.click("Save and resend").await;
             assert_snapshot!(browser.text_of(".notice.warning strong").await, @"Not saved yet: you're changing the country from DK to DE.");

@@ -14,7 +14,7 @@ use super::desk_request;
 use super::repairs::{Operator, values};
 
 /// An order of 30.00 EUR in the sandbox, of which `paid` is paid. Returns its shop and id.
-async fn paid_order(world: &World, paid: u32) -> (Caller, String) {
+pub async fn paid_order(world: &World, paid: u32) -> (Caller, String) {
     let scopes = [
         "orders:write",
         "orders:read",
@@ -24,7 +24,7 @@ async fn paid_order(world: &World, paid: u32) -> (Caller, String) {
     let shop = world.caller(TENANT, "shop", &scopes);
     connect_sandbox(world, TENANT);
     let body = json!({
-        "customerId": "c", "currency": "EUR", "pricesIncludeTax": true,
+        "customerId": "c", "currency": "EUR", "pricesIncludeTax": true, "placedAt": "2026-03-02T09:00:00Z",
         "items": [{"lineId": "1", "sku": "MUG", "qty": 3, "total": 30}], "totals": {"gross": 30},
     });
     let made = shop.post("/v1/orders", "k", &body).await.expect(201).json();
@@ -36,7 +36,7 @@ async fn paid_order(world: &World, paid: u32) -> (Caller, String) {
 }
 
 /// Submits the only form within `part` as a browser would, with this input.
-async fn submit(operator: &Operator, part: &str, input: &[(&str, &str)]) -> Response {
+pub async fn submit(operator: &Operator, part: &str, input: &[(&str, &str)]) -> Response {
     let attribute = |rest| str::split(rest, '"').next().unwrap_or_default();
     let action = attribute(part.split(r#"action=""#).nth(1).expect(part));
     let mut fields = input.to_vec();
@@ -46,7 +46,7 @@ async fn submit(operator: &Operator, part: &str, input: &[(&str, &str)]) -> Resp
     operator.post(action, &fields).await
 }
 
-fn part<'a>(page: &'a str, selector: &str) -> &'a str {
+pub fn part<'a>(page: &'a str, selector: &str) -> &'a str {
     html::select(page, selector).first().expect(page)
 }
 
@@ -60,6 +60,7 @@ async fn money_is_reviewed_and_then_recorded_with_its_date(world: World) {
     let mut refusals = Vec::new();
     for (amount, date, status) in [
         ("1.200", "2026-03-02", 400),
+        ("12,50 $", "2026-03-02", 400),
         ("1,2345", "2026-03-02", 400),
         ("5", "0026-03-02", 400),
         ("5", "2999-03-02", 400),
@@ -77,20 +78,21 @@ async fn money_is_reviewed_and_then_recorded_with_its_date(world: World) {
     }
     assert_snapshot!(refusals.join("\n"), @"
     Nothing was changed. '1.200' can mean two amounts. Enter either 1200 or 1.2.
+    Nothing was changed. '12,50 $' isn't an amount in the order's currency. Enter one such as 12.50 or 12,50.
     Nothing was changed. 1.2345 has too many decimals. EUR has 2.
     Nothing was changed. Enter the date on which the money moved, with a four-digit year. It can't be in the future.
     Nothing was changed. Enter the date on which the money moved, with a four-digit year. It can't be in the future.
-    Nothing was changed. Only 20 EUR of the order's total is unpaid.
+    Nothing was changed. Only 20.00 EUR of the order's total is unpaid.
     ");
 
     let input = [
-        ("amount", "12,50"),
+        ("amount", "12,50 €"),
         ("date", "2026-03-02"),
         ("method", "card"),
     ];
     let review = submit(&operator, part(&page, "#payment"), &input).await;
     let review = review.expect(200).text();
-    assert_snapshot!(html::text(&review, "#review"), @"Amount | 12.50 EUR Date | 2 March 2026 Method | card 7.50 EUR will be left for the customer to pay. This cannot be undone. Record 12.50 EUR Back");
+    assert_snapshot!(html::text(&review, "#review"), @"Amount | 12.50 EUR Date | 2 March 2026 Method | card 7.50 EUR will be left for the customer to pay. The payment is sent to the ERP. This cannot be undone. Record 12.50 EUR Back");
     assert_eq!(world.count("payments"), 1);
 
     for _double_click in 0..2 {
@@ -131,11 +133,12 @@ async fn the_review_says_whether_a_refund_cancels_the_order(world: World) {
     assert_snapshot!(html::text(&review("#reversal", "30").await, "#review li"), @"
     30.00 EUR will be left for the customer to pay.
     Unshipped goods won't ship.
+    The payment reversal is sent to the ERP.
     This cannot be undone.
     ");
     assert!(!review("#returned", "29,99").await.contains("cancel"));
     let full = review("#returned", "30").await;
-    assert_snapshot!(html::text(&full, "#review"), @"Amount | 30.00 EUR Date | 2 March 2026 Method | bank Reference | r This also cancels the order, here and in the ERP, because it's refunded in full and nothing has shipped. 30.00 EUR gets a credit note. Unshipped goods won't ship. This cannot be undone. Record 30.00 EUR and cancel the order Back");
+    assert_snapshot!(html::text(&full, "#review"), @"Amount | 30.00 EUR Date | 2 March 2026 Method | bank Reference | r This also cancels the order, because it's refunded in full and nothing has shipped. 30.00 EUR gets a credit note. Unshipped goods won't ship. The cancellation is sent to the ERP. The refund is sent to the ERP. This cannot be undone. Record 30.00 EUR and cancel the order Back");
 
     submit(&operator, part(&full, ".columns"), &[])
         .await
@@ -297,7 +300,12 @@ async fn an_empty_address_is_not_saved(world: World) {
             .page(&format!("/desk/orders/{order_id}/address?kind={kind}"))
             .await;
         let again = submit(&operator, part(&page, ".columns"), &[("lines", " ")]).await;
-        assert!(again.expect(400).text().contains("Not saved."));
+        assert!(
+            again
+                .expect(400)
+                .text()
+                .contains("The address is incomplete.")
+        );
     }
     assert_eq!(world.count("outbox WHERE kind = 'order.amended'"), 0);
 }

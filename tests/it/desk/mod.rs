@@ -24,6 +24,7 @@ use support::world::{CLIENT, TENANT, World};
 mod audit_log;
 pub mod balance;
 mod books;
+mod bulk;
 mod exports;
 mod forms;
 mod history;
@@ -31,6 +32,7 @@ mod overview;
 pub mod repairs;
 mod single_sign_on;
 mod statement;
+mod typed;
 
 const VIEW_SCOPES: &[&str] = &["orders:read", "operations:read"];
 

@@ -271,7 +271,11 @@ async fn an_invalid_or_stale_address_is_shown_again_and_changes_nothing(world: W
     let version = values(&page, "version")[0];
     let form = |country, version| {
         [
+            ("formId", "address:shipping"),
+            ("back", path.as_str()),
             ("kind", "shipping"),
+            ("lastName", "Novak"),
+            ("postalCode", "50667"),
             ("city", "Köln"),
             ("lines", "Dom 1\r\n"),
             ("country", country),
@@ -290,8 +294,8 @@ async fn an_invalid_or_stale_address_is_shown_again_and_changes_nothing(world: W
         errors.push(format!("{status} => {}", html::text(&page, ".notice.bad")));
     }
     assert_snapshot!(errors.join("\n"), @"
-    400 => Check the 'country' field. This must be an ISO 3166-1 alpha-2 country code, such as SK.
-    412 => The order changed while you were editing it. Check the current address, then save again.
+    400 => Nothing was changed. Check the 'country' field. This must be an ISO 3166-1 alpha-2 country code, such as SK.
+    412 => Nothing was changed. The order changed while you were editing it. Any changes to this address are marked below. Check them, then save again.
     ");
     assert_eq!(
         world.count("audit_log WHERE target_operation_id <> 'security'"),
@@ -303,7 +307,7 @@ async fn an_invalid_or_stale_address_is_shown_again_and_changes_nothing(world: W
     let sent: Value = serde_json::from_str(&erp.requests("POST")[1].body).expect("it is JSON");
     assert_eq!(
         sent["order"]["shippingAddress"],
-        json!({"lines": ["Dom 1"], "city": "Köln", "country": "DE"})
+        json!({"lastName": "Novak", "lines": ["Dom 1"], "city": "Köln", "postalCode": "50667", "country": "DE"})
     );
     assert_eq!(
         (erp.orders().len(), decisions(&world)),
@@ -329,6 +333,16 @@ async fn an_address_in_another_country_is_saved_only_after_a_warning_about_the_t
     let form = |kind, confirmed| {
         [
             ("kind", kind),
+            (
+                "formId",
+                if kind == "billing" {
+                    "address:billing"
+                } else {
+                    "address:shipping"
+                },
+            ),
+            ("lastName", "Novak"),
+            ("postalCode", "3011"),
             ("lines", "Marktgasse 1"),
             ("city", "Bern"),
             ("country", "ch"),

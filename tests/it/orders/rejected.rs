@@ -253,7 +253,9 @@ async fn an_abandoned_order_is_never_exported_again(world: World) {
     let form = [
         ("kind", "shipping"),
         ("version", &version),
+        ("lastName", "Novak"),
         ("lines", "Markt 1"),
+        ("postalCode", "53111"),
         ("city", "Bonn"),
         ("country", "DE"),
     ];

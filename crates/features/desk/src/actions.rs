@@ -10,6 +10,7 @@ use order_service::id::OperationId;
 use order_service::issues::dead_letters;
 use order_service::problem::{Code, Problem};
 
+use super::command::Decision;
 use super::issues::dead_letter_view::{self, DeadLetterView};
 use super::issues::retry_safety::RetrySafety;
 use super::request::DeskContext;
@@ -41,7 +42,8 @@ pub async fn retry(context: DeskContext) -> Result<HttpResponse, Problem> {
         _ => {}
     }
     let operation_id = OperationId::from(context.parameter());
-    command::retry(&context, context.field("key"), &operation_id, since).await?;
+    let retry = Decision::retry(&context, &operation_id, since);
+    retry.submit(&context, context.field("key")).await?;
     Ok(context.back("retry"))
 }
 
@@ -70,13 +72,9 @@ fn require_confirmation(context: &DeskContext) -> Result<(), Problem> {
 
 /// `POST /desk/operations/{operationId}/resolve`.
 pub async fn resolve(context: DeskContext) -> Result<HttpResponse, Problem> {
-    command::resolve(
-        &context,
-        context.field("key"),
-        &OperationId::from(context.parameter()),
-        context.field("outcome"),
-    )
-    .await?;
+    let operation_id = OperationId::from(context.parameter());
+    let decision = Decision::resolve(&context, &operation_id, context.field("outcome"));
+    decision.submit(&context, context.field("key")).await?;
     Ok(context.back("resolve"))
 }
 
@@ -87,8 +85,9 @@ pub async fn resolve_issue(context: DeskContext) -> Result<HttpResponse, Problem
     if outcome == "take" {
         require_confirmation(&context)?;
     }
-    let (key, seen) = (context.field("key"), context.field("seen"));
-    command::resolve_issue(&context, key, context.parameter(), outcome, seen).await?;
+    let seen = context.field("seen");
+    let decision = Decision::resolve_issue(&context, context.parameter(), outcome, seen);
+    decision.submit(&context, context.field("key")).await?;
     Ok(
         context.back(if matches!(outcome, "done" | "accept" | "answer") {
             "resolve"

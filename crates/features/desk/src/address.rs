@@ -2,7 +2,6 @@
 //! to the ERP.
 
 use actix_web::HttpResponse;
-use actix_web::http::StatusCode;
 use askama::Template;
 use model::order::Address;
 use model::order::id::ORDER_ID;
@@ -19,6 +18,9 @@ use super::layout::{Layout, with_done};
 use super::links::order_path;
 use super::queries::{self, Entry};
 use super::request::{DeskContext, html, redirect};
+use super::typed::{SentForm, Typed};
+
+mod completeness;
 
 /// A text field of the form: its name in the API, its label, and its stored value.
 type TextField = (&'static str, &'static str, fn(&Address) -> Option<&String>);
@@ -56,6 +58,45 @@ struct Input {
     name: &'static str,
     label: &'static str,
     value: String,
+    /// What the order has now. The form sends it back, which shows what the operator has changed.
+    stored: String,
+    /// Says so if someone else has changed this field since the form was opened.
+    note: Option<String>,
+}
+
+impl Input {
+    /// Merges what was typed with what is stored now. A field that the operator hasn't touched takes
+    /// the stored value, so that saving again doesn't revert a colleague's correction.
+    fn new(name: &'static str, label: &'static str, stored: String, typed: &Typed<'_>) -> Input {
+        // A browser sends line breaks as CR LF.
+        let sent = |name: &str| typed.or(name, &stored).replace('\r', "");
+        let (entered, seen) = (sent(name), sent(&format!("was.{name}")));
+
+        let quoted = |text: &str| match text {
+            "" => "empty".to_owned(),
+            text => format!("“{}”", text.replace('\n', ", ")),
+        };
+        let (value, note) = if stored == seen || stored == entered {
+            (entered, None)
+        } else if entered == seen {
+            let note = format!("Someone else has changed this. It was {}.", quoted(&seen));
+            (stored.clone(), Some(note))
+        } else {
+            let note = format!(
+                "Someone else has changed this, and it's now {}. Saving replaces that.",
+                quoted(&stored)
+            );
+            (entered, Some(note))
+        };
+
+        Input {
+            name,
+            label,
+            value,
+            stored,
+            note,
+        }
+    }
 }
 
 #[derive(Template)]
@@ -67,11 +108,8 @@ struct Page {
     version: i64,
     current: Vec<String>,
     recipient: Vec<Input>,
-    street: String,
+    street: Input,
     place: Vec<Input>,
-    reason: String,
-    /// Why the submitted form was rejected.
-    error: Option<String>,
     country_change: Option<CountryChange>,
 }
 
@@ -116,25 +154,23 @@ impl Page {
 /// `GET /desk/orders/{orderId}/address?kind=shipping`.
 pub async fn edit(context: DeskContext) -> Result<HttpResponse, Problem> {
     context.who.require(CorrectAddress::SPEC.scope)?;
-    page(&context, None, None).await
+    page(&context, None).await
 }
 
-/// `POST /desk/orders/{orderId}/address`. A rejected form is shown again with its input, and so is
-/// one whose new country is not confirmed.
-pub async fn save(context: DeskContext) -> Result<HttpResponse, Problem> {
+/// `POST /desk/orders/{orderId}/address`. A form whose new country is not confirmed is shown again.
+pub async fn save(mut context: DeskContext) -> Result<HttpResponse, Problem> {
     context.who.require(CorrectAddress::SPEC.scope)?;
-    if let Some(error) = missing_part(&context) {
-        let mut response = page(&context, Some(error.to_owned()), None).await?;
-        *response.status_mut() = StatusCode::BAD_REQUEST;
-        return Ok(response);
-    }
+    completeness::check(&context, kind(&context))?;
 
     let country_change = CountryChange::of(&context).await?;
     if country_change
         .as_ref()
         .is_some_and(|change| change.to != context.field("confirmedCountry"))
     {
-        return page(&context, None, country_change).await;
+        let order = order_path(&context.parameter().into());
+        context.here = format!("{order}/address?kind={}", kind(&context).as_str());
+        context.sent = SentForm(context.fields.clone());
+        return page(&context, country_change).await;
     }
     let fields: Vec<_> = RECIPIENT
         .iter()
@@ -162,52 +198,23 @@ pub async fn save(context: DeskContext) -> Result<HttpResponse, Problem> {
         ..command::request(Some((ORDER_ID, context.parameter())), body)
     };
 
-    let (status, error) = match command::submit::<CorrectAddress>(
-        &context,
-        context.field("key"),
-        request,
-    )
-    .await
-    {
+    match command::submit::<CorrectAddress>(&context, context.field("key"), request).await {
         Ok(()) => {
-            return Ok(redirect(&with_done(
-                &order_path(&context.parameter().into()),
-                "address",
-            )));
+            let order = order_path(&context.parameter().into());
+            Ok(redirect(&with_done(&order, "address")))
         }
-        Err(problem) if problem.code == Code::InvalidRequest => {
-            (StatusCode::BAD_REQUEST, problem.detail)
-        }
-        Err(problem) if problem.code == Code::PreconditionFailed => {
-            let error = "The order changed while you were editing it. Check the current address, \
-                         then save again.";
-            (StatusCode::PRECONDITION_FAILED, error.to_owned())
-        }
-        Err(problem) => return Err(problem),
-    };
-    let mut response = page(&context, Some(error), country_change).await?;
-    *response.status_mut() = status;
-    Ok(response)
-}
-
-/// What the submitted address lacks to be of any use.
-fn missing_part(context: &DeskContext) -> Option<&'static str> {
-    let is_empty = |name| context.field(name).is_empty();
-    let has_no_destination = is_empty("lines") && is_empty("pickupPointId");
-
-    if kind(context) == AddressKind::Shipping && has_no_destination {
-        Some("Not saved. Enter the street or a pickup point.")
-    } else if is_empty("country") {
-        Some("Not saved. Enter the country code, such as DE.")
-    } else {
-        None
+        Err(problem) if problem.code == Code::PreconditionFailed => Err(Problem::new(
+            problem.code,
+            "The order changed while you were editing it. Any changes to this address are marked \
+             below. Check them, then save again.",
+        )),
+        Err(problem) => Err(problem),
     }
 }
 
-/// The form, with the stored address or, once submitted, with the operator's input.
+/// The form, with the stored address and any input of the operator.
 async fn page(
     context: &DeskContext,
-    error: Option<String>,
     country_change: Option<CountryChange>,
 ) -> Result<HttpResponse, Problem> {
     let kind = kind(context);
@@ -220,42 +227,24 @@ async fn page(
     let (entry, (row, mut document)) = found.ok_or_else(order::not_found)?;
     let current = kind.of(&mut document).take();
 
-    let is_submitted = error.is_some() || country_change.is_some();
-    // The warning must not hide a change that was made since the form was opened.
-    let version = if error.is_some() && missing_part(context).is_none() {
-        row.version
-    } else {
-        context.field("version").parse().unwrap_or(row.version)
+    let typed = context.sent.typed("address", kind.as_str());
+    let input = |&(name, label, of): &TextField| {
+        let stored = current.as_ref().and_then(of).cloned().unwrap_or_default();
+        Input::new(name, label, stored, &typed)
     };
-    let value = |name: &str, stored: Option<&String>| {
-        if is_submitted {
-            context.field(name).to_owned()
-        } else {
-            stored.cloned().unwrap_or_default()
-        }
-    };
-    let input = |(name, label, of): &TextField| Input {
-        name,
-        label,
-        value: value(name, current.as_ref().and_then(of)),
-    };
+    let street = current
+        .as_ref()
+        .map_or_default(|address| address.lines.join("\n"));
+
     Ok(html(&Page {
         layout,
         entry,
         kind,
-        version,
+        version: row.version,
         current: current.as_ref().map_or_default(address_lines),
         recipient: RECIPIENT.iter().map(input).collect(),
-        street: value(
-            "lines",
-            current
-                .as_ref()
-                .map(|address| address.lines.join("\n"))
-                .as_ref(),
-        ),
+        street: Input::new("lines", "Street and number", street, &typed),
         place: PLACE.iter().map(input).collect(),
-        reason: value("reason", None),
-        error,
         country_change,
     }))
 }

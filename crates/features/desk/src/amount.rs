@@ -7,15 +7,44 @@ use rust_decimal::Decimal;
 /// What can stand between thousands, besides a point or a comma.
 const GROUP_SEPARATORS: [char; 5] = [' ', '\u{a0}', '\u{202f}', '\'', '’'];
 
-/// The one amount that `text` can mean.
-pub fn read(text: &str) -> Result<Decimal, Problem> {
-    let detail = match readings(text)[..] {
+/// The signs that people write for a currency, besides its code.
+const SIGNS: &[(&str, &[&str])] = &[
+    ("€", &["EUR"]),
+    ("£", &["GBP"]),
+    ("$", &["USD", "CAD", "AUD", "NZD", "SGD", "HKD", "MXN"]),
+    ("¥", &["JPY", "CNY"]),
+    ("₹", &["INR"]),
+    ("fr.", &["CHF"]),
+    ("ft", &["HUF"]),
+    ("kč", &["CZK"]),
+    ("kr.", &["DKK", "ISK", "NOK", "SEK"]),
+    ("kr", &["DKK", "ISK", "NOK", "SEK"]),
+    ("zł", &["PLN"]),
+];
+
+/// `text` without the code or sign of `currency` at its start or end. That of another currency stays.
+fn without_currency(text: &str, currency: &str) -> String {
+    let (text, code) = (text.to_lowercase(), currency.to_lowercase());
+    let signs = SIGNS.iter().filter(|(_, codes)| codes.contains(&currency));
+
+    let number = signs
+        .map(|(sign, _)| *sign)
+        .chain([code.as_str()])
+        .find_map(|sign| text.strip_prefix(sign).or_else(|| text.strip_suffix(sign)));
+    number.unwrap_or(&text).trim().to_owned()
+}
+
+/// The one amount that `text` can mean in the currency with this code.
+pub fn read(text: &str, currency: &str) -> Result<Decimal, Problem> {
+    let detail = match readings(&without_currency(text, currency))[..] {
         [amount] => return Ok(amount),
         [small, large] => {
             let small = unambiguous(small);
             format!("'{text}' can mean two amounts. Enter either {large} or {small}.")
         }
-        _ => format!("'{text}' isn't an amount. Enter one such as 12.50 or 12,50."),
+        _ => format!(
+            "'{text}' isn't an amount in the order's currency. Enter one such as 12.50 or 12,50."
+        ),
     };
     Err(Problem::new(Code::InvalidRequest, detail))
 }

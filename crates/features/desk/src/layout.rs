@@ -1,5 +1,7 @@
 //! The layout shared by all pages: navigation, user, issue count and flash message.
 
+use std::fmt::Display;
+
 use chrono::NaiveDate;
 use model::money::{Currency, exact};
 use order_service::access::api_key::{Principal, Scope};
@@ -9,8 +11,9 @@ use order_service::id::{ClientId, TenantId};
 use order_service::issues;
 
 use super::display::{MAX_COUNT, ZonedTime};
-use super::refusal::{EXPIRED, Refusal, Typed};
+use super::refusal::{EXPIRED, SESSION_ENDED};
 use super::system_names::SystemNames;
+use super::typed::{SentForm, Typed};
 
 /// The data of the page layout.
 pub struct Layout {
@@ -38,8 +41,12 @@ pub struct Layout {
     pub here: String,
     /// The flash message of the last action.
     pub notice: Option<String>,
-    /// The form that has just been refused.
-    pub refusal: Option<Refusal>,
+    /// Whether the page is the response to a form, which the browser mustn't send again.
+    pub answers_form: bool,
+    /// The form that has led back to this page.
+    pub sent: SentForm,
+    /// Why that form was refused.
+    pub refusal: Option<String>,
 }
 
 /// Flash messages, by the value of the query parameter `done`.
@@ -62,7 +69,7 @@ const NOTICES: &[(&str, &str)] = &[
     ("closed", "Closed and recorded in the audit log."),
     (
         "partly",
-        "Partly done. The remaining issues must be handled individually.",
+        "Partly done. The remaining issues have changed, or must be handled individually.",
     ),
     ("nothing", "No open issues were selected."),
     (
@@ -75,10 +82,7 @@ const NOTICES: &[(&str, &str)] = &[
         "address",
         "Address saved. The history will show when it reaches the ERP.",
     ),
-    (
-        "money",
-        "Recorded. The history will show when it reaches the ERP.",
-    ),
+    ("money", "Recorded."),
     (
         "pause",
         "Paused. The connection stays paused until someone resumes it.",
@@ -88,11 +92,13 @@ const NOTICES: &[(&str, &str)] = &[
 
 /// The flash message for `done`. That of money can have an amount, as in `money_12.5_EUR`.
 fn notice(done: &str) -> Option<String> {
-    if let ["money", amount, code] = done.split('_').collect::<Vec<_>>()[..] {
+    if let [action, amount, code] = done.split('_').collect::<Vec<_>>()[..] {
         let amount = Currency::from_code(code)?.format_amount(exact(amount)?);
-        return Some(format!(
-            "Recorded {amount}. The history will show when it reaches the ERP."
-        ));
+        return match action {
+            "money" => Some(format!("Recorded {amount}.")),
+            "withdrawn" => Some(format!("The payment of {amount} is withdrawn.")),
+            _ => None,
+        };
     }
     let found = NOTICES.iter().find(|(name, _)| *name == done);
     found.map(|(_, text)| (*text).to_owned())
@@ -106,7 +112,6 @@ impl Layout {
         here: &str,
         q: &str,
         done: &str,
-        refusal: Option<Refusal>,
     ) -> Result<Layout, DbError> {
         Ok(Layout {
             assets_version: super::assets::VERSION.as_str(),
@@ -121,7 +126,9 @@ impl Layout {
             q: q.to_owned(),
             here: without_done(here),
             notice: notice(done),
-            refusal: refusal.or_else(|| (done == EXPIRED).then(Refusal::expired)),
+            answers_form: false,
+            sent: SentForm::default(),
+            refusal: (done == EXPIRED).then(|| SESSION_ENDED.to_owned()),
         })
     }
 
@@ -130,9 +137,9 @@ impl Layout {
         time_zone::day(self.zone, self.now)
     }
 
-    /// What was typed into a money form, if that is the refused one.
-    pub fn typed(&self, direction: &str, payment_id: &str) -> Typed<'_> {
-        Typed::of(self.refusal.as_ref(), direction, payment_id)
+    /// The input of one of the page's forms. See [`SentForm::typed`].
+    pub fn typed(&self, name: &str, subject: impl Display) -> Typed<'_> {
+        self.sent.typed(name, subject)
     }
 
     /// A business date, such as a payment's, in the tenant's zone.

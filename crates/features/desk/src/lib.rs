@@ -22,6 +22,7 @@ mod command;
 mod connections;
 mod differences;
 mod display;
+mod forecast;
 mod issues;
 mod layout;
 mod links;
@@ -43,6 +44,7 @@ mod system_names;
 mod table;
 mod timeline;
 mod totals;
+mod typed;
 mod unbooked;
 
 pub use sign_in::provider::Provider;
@@ -64,6 +66,7 @@ pub fn configure(service: &mut web::ServiceConfig) {
             .wrap(headers)
             .route("", request::page(overview::show))
             .route("/", request::page(overview::show))
+            .route("/back", request::form(refusal::go_back))
             .route("/issues", request::page(issues::show))
             .route("/issues", request::form(issues::bulk::preview))
             .route("/issues/apply", request::form(issues::bulk::apply))

@@ -14,7 +14,7 @@ use order_service::id::TenantId;
 use order_service::issues::dead_letters::{self, DeadLetterCursor};
 use order_service::problem::{Code, Problem};
 
-use super::command::{self, is_done_or_unnecessary, key_for};
+use super::command::{self, Decision, is_done_or_unnecessary, key_for};
 use super::display::counted;
 use super::issues::dead_letter_view::{self, DeadLetterView};
 use super::layout::{Layout, with_done};
@@ -182,7 +182,9 @@ pub async fn save(context: DeskContext) -> Result<HttpResponse, Problem> {
         let since = issue.seen_at();
         is_complete &= issue.safety.is_safe()
             && is_done_or_unnecessary(
-                command::retry(&context, &key_for(&context, id), id, &since).await,
+                Decision::retry(&context, id, &since)
+                    .submit(&context, &key_for(&context, id))
+                    .await,
             )?;
     }
     Ok(redirect(&with_done(

@@ -83,12 +83,12 @@ struct Delay {
 }
 
 /// A payment, or a reversal or a refund with a negative amount.
-struct Transaction {
+pub struct Transaction {
     /// When the money moved, or else when the service heard of it.
-    at: db::Timestamp,
-    kind: &'static str,
+    pub at: db::Timestamp,
+    pub kind: &'static str,
     detail: String,
-    amount: Decimal,
+    pub amount: Decimal,
     /// The part of a refund that gets no credit note.
     repaid: Option<Decimal>,
     /// Our id of a refund that has bypassed the gateway, and how its money went back.
@@ -128,6 +128,14 @@ impl Delay {
 }
 
 impl Transaction {
+    /// The money in an order's history.
+    pub fn all(events: &[HistoryEvent], ledger: &Ledger) -> Vec<Transaction> {
+        events
+            .iter()
+            .filter_map(|event| Transaction::of(event, ledger))
+            .collect()
+    }
+
     fn of(event: &HistoryEvent, ledger: &Ledger) -> Option<Transaction> {
         let (kind, details, amount, at) = match &event.data {
             EventData::Payment { payment, .. } => (
@@ -267,10 +275,7 @@ fn read(
             .into_iter()
             .chain(totals::of_balance(&ledger.balance()))
             .collect(),
-        transactions: events
-            .iter()
-            .filter_map(|event| Transaction::of(event, &ledger))
-            .collect(),
+        transactions: Transaction::all(&events, &ledger),
         money_forms,
         payment_methods,
         withdrawable: payments

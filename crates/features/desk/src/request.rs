@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
+use actix_web::http::Method;
 use actix_web::http::header::{HOST, LOCATION, ORIGIN, RETRY_AFTER};
 use actix_web::http::uri::Authority;
 use actix_web::{HttpMessage, HttpRequest, HttpResponse, Route, web};
@@ -18,7 +19,8 @@ use order_service::problem::{Code, Problem};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::layout::{Layout, with_done};
-use super::refusal::{self, EXPIRED, Refusal};
+use super::refusal::{self, EXPIRED};
+use super::typed::SentForm;
 
 /// The scopes needed to view the desk. Each command checks its own scope in addition.
 const SCOPES: [Scope; 2] = [Scope::OrdersRead, Scope::OperationsRead];
@@ -51,7 +53,9 @@ pub struct DeskContext {
     /// The path parameter.
     pub parameter: String,
     /// The form because of which the page is shown again.
-    pub refusal: Option<Refusal>,
+    pub sent: SentForm,
+    /// Why that form was refused.
+    pub refusal: Option<String>,
 }
 
 impl DeskContext {
@@ -98,10 +102,17 @@ impl DeskContext {
         &self,
         query: impl FnOnce(&mut Db, &TenantId, Layout) -> Result<T, DbError> + Send + 'static,
     ) -> Result<T, Problem> {
-        let (who, refusal) = (self.who.clone(), self.refusal.clone());
+        let (who, sent, refusal) = (self.who.clone(), self.sent.clone(), self.refusal.clone());
         let [here, q, done] = [&self.here, self.field("q"), self.field("done")].map(str::to_owned);
+        let answers_form = self.request.method() == Method::POST;
         let read = move |db: &mut Db, of: &TenantId| {
-            let layout = Layout::read(db, &who, &here, &q, &done, refusal)?;
+            let plain = Layout::read(db, &who, &here, &q, &done)?;
+            let layout = Layout {
+                answers_form,
+                sent,
+                refusal: refusal.or(plain.refusal),
+                ..plain
+            };
             query(db, of, layout)
         };
         self.read(read).await
@@ -252,6 +263,7 @@ fn context_of(
         fields,
         here: url_of(request).to_owned(),
         parameter: parameter.map_or("", |(_, value)| value).to_owned(),
+        sent: SentForm::default(),
         refusal: None,
     })
 }

@@ -1,4 +1,4 @@
-// Progressive enhancement: local times, keyboard shortcuts, "select all" and auto-refresh. Every page works without it.
+// Progressive enhancement: local times, keyboard shortcuts, "select all", drafts and auto-refresh. Every page works without it.
 "use strict";
 
 const REFRESH_INTERVAL = 10_000;
@@ -19,19 +19,22 @@ function localise(root) {
 // Whether the user is interacting with this part of the page, which is then not refreshed.
 function isInUse(part) {
   const selection = getSelection();
-  const edited = (field) => field.value !== field.defaultValue && !["hidden", "checkbox"].includes(field.type);
+  const untouched = (field) => (field.form?.querySelector("[data-returned]") ? "" : field.defaultValue);
+  const edited = (field) => field.value !== untouched(field) && !["hidden", "checkbox"].includes(field.type);
   return (part.contains(document.activeElement) && document.activeElement.matches("select, textarea, input:not([type=checkbox])"))
     || (!selection.isCollapsed && selection.containsNode(part, true))
     || part.querySelector("details[open], input:checked") !== null
     || [...part.querySelectorAll("input, textarea")].some(edited);
 }
 
-// A part's HTML without its forms' idempotency keys and return addresses, which differ between loads.
+// A part's HTML without its forms' input, idempotency keys and return addresses, which differ between loads.
 function comparableHtml(part) {
-  const html = part?.innerHTML.replaceAll(/desk-[0-9a-f-]{36}|name="back" value="[^"]*"/g, "");
-  // A refused form was served open and with its input, which is no change of the order.
-  const typed = / (open|selected)=""|name="(amount|date|method|reference|reason)" value="[^"]*"/g;
-  return document.getElementById("refusal") ? html?.replaceAll(typed, "") : html;
+  const copy = part?.cloneNode(true);
+  for (const name of ["open", "selected", "checked", "data-returned"]) {
+    copy?.querySelectorAll(`[${name}]`).forEach((element) => element.removeAttribute(name));
+  }
+  copy?.querySelectorAll("input:not([type]), [type=date], [data-draft], [name=key], [name=back]").forEach((field) => field.removeAttribute("value"));
+  return copy?.innerHTML;
 }
 
 let refreshedAt = new Date();
@@ -94,16 +97,68 @@ async function refresh() {
   document.getElementById("stale").textContent = "";
 }
 
-// Makes a reload show the page itself, without its notice and without sending a refused form again.
+// Makes Reload and Back show the page itself, without its notice and without sending a form again.
 function cleanAddress() {
-  const address = new URL(document.querySelector("link[rel=canonical]")?.href ?? location.href);
+  const canonical = document.querySelector("link[rel=canonical]");
+  const address = new URL(canonical?.href ?? location.href);
   address.searchParams.delete("done");
-  if (address.href !== location.href) history.replaceState(null, "", address);
+  if (canonical || address.href !== location.href) history.replaceState(null, "", address);
+}
+
+// A form's input is kept in this tab until an action succeeds, because Back and Reload fetch the page anew.
+function draftKey(form) {
+  return `${document.body.dataset.tenant} ${location.pathname} ${form.elements.formId.value}`;
+}
+
+// A confirmation is left out, because it has to be given for the page as it is now.
+function draftFields(form) {
+  return [...form.elements].filter((field) => field.matches("[data-draft], select, textarea, input:not([type=hidden], [type=checkbox][required])"));
+}
+
+const isTickable = (field) => ["checkbox", "radio"].includes(field.type);
+
+// A review has the same key as the form that it confirms, and adds its own fields to that draft.
+function saveDraft({ target }) {
+  const form = target.closest("form") ?? target.form;
+  if (form?.getAttribute("action")?.endsWith("/sign-out")) return sessionStorage.clear();
+  if (!form?.elements.formId) return;
+  const draft = JSON.parse(sessionStorage.getItem(draftKey(form))) ?? {};
+  const fields = draftFields(form);
+  for (const { name } of fields) draft[name] = [];
+  for (const field of fields) if (!isTickable(field) || field.checked) draft[field.name].push(field.value);
+  sessionStorage.setItem(draftKey(form), JSON.stringify(draft));
+}
+
+function restoreDrafts() {
+  for (const { form } of document.querySelectorAll("[name=formId]")) {
+    const draft = JSON.parse(sessionStorage.getItem(draftKey(form)));
+    if (!draft) continue;
+    for (const field of draftFields(form).filter(({ name }) => name in draft)) {
+      if (isTickable(field)) field.checked = draft[field.name].includes(field.value);
+      else [field.value] = draft[field.name];
+    }
+    form.closest("details")?.setAttribute("open", "");
+  }
+}
+
+// Otherwise the focus stays on the button that opened the form, where a digit is a shortcut.
+function focusForm(fold) {
+  const field = fold.querySelector("input:not([type=hidden]), select, textarea");
+  field?.focus();
+  field?.select?.();
+}
+
+function onSummaryClick(event) {
+  const fold = event.target.closest("summary")?.parentElement;
+  if (!fold?.querySelector("[name=formId]") || fold.open || fold.matches(".more")) return;
+  event.preventDefault();
+  fold.open = true;
+  focusForm(fold);
 }
 
 // A dialog that was just closed can still have the focus.
 function onKey(event) {
-  if (event.ctrlKey || event.metaKey || event.altKey || event.target.closest("input, select, textarea, dialog[open]")) return;
+  if (event.ctrlKey || event.metaKey || event.altKey || event.target.closest("input, select, textarea, dialog[open], details[open]:has([name=formId])")) return;
   const pages = document.querySelectorAll("header nav a");
   if (event.key === "/") document.querySelector("input[type=search]")?.focus();
   else if (event.key === "?") document.getElementById("keys")?.showModal();
@@ -116,12 +171,18 @@ function onKey(event) {
 function onSelect({ target }) {
   const group = target.closest(".group");
   if (!group || !target.matches(".all, [name=issue]")) return;
-  const [all, issues] = [group.querySelector(".all"), [...group.querySelectorAll("[name=issue]")]];
-  if (target === all) issues.forEach((issue) => (issue.checked = all.checked));
-  all.checked = issues.every((issue) => issue.checked);
-  all.indeterminate = !all.checked && issues.some((issue) => issue.checked);
+  if (target.matches(".all")) group.querySelectorAll("[name=issue]").forEach((issue) => (issue.checked = target.checked));
+  showSelection();
+}
+
+function showSelection() {
+  for (const all of document.querySelectorAll(".group .all")) {
+    const issues = [...all.closest(".group").querySelectorAll("[name=issue]")];
+    all.checked = issues.every((issue) => issue.checked);
+    all.indeterminate = !all.checked && issues.some((issue) => issue.checked);
+  }
   const count = document.querySelectorAll("[name=issue]:checked").length;
-  document.getElementById("selected").textContent = count ? `${count} selected` : "";
+  document.getElementById("selected")?.replaceChildren(count ? `${count} selected` : "");
 }
 
 // The demo prints a link with the API key in the fragment, which browsers do not send. This only fills in the form.
@@ -139,6 +200,18 @@ function openLinkedForm() {
   if (!fold) return;
   fold.open = true;
   fold.scrollIntoView();
+  focusForm(fold);
+}
+
+// Reads the address before `cleanAddress` changes it.
+const hasSignedInAgain = new URLSearchParams(location.search).get("done") === "expired";
+
+function onPageShow({ persisted }) {
+  const isRevisit = persisted || performance.getEntriesByType("navigation")[0]?.type !== "navigate";
+  if (isRevisit || hasSignedInAgain) restoreDrafts();
+  showSelection();
+  // A refusal is at the top of the page, and has to be read first.
+  if (!document.getElementById("refusal")) document.querySelector("details[open]:has([data-returned])")?.scrollIntoView();
 }
 
 localise(document);
@@ -151,6 +224,11 @@ const signIn = document.getElementById("sign-in");
 if (signIn) prefillKey(signIn);
 else {
   cleanAddress();
+  if (document.getElementById("done")) sessionStorage.clear();
+  window.addEventListener("pageshow", onPageShow);
+  document.addEventListener("input", saveDraft);
+  document.addEventListener("submit", saveDraft);
+  document.addEventListener("click", onSummaryClick);
   for (const part of document.querySelectorAll("[data-live]")) served.set(part.id, comparableHtml(part));
   setInterval(refresh, REFRESH_INTERVAL);
   document.addEventListener("visibilitychange", refresh);

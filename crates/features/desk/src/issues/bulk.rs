@@ -1,20 +1,26 @@
-//! Retries or closes the selected issues: first a preview, then one command for each. Anything that
-//! could create a duplicate or lose an order is left for a decision of its own.
+//! Retries or closes the selected issues: first a preview, then one command for each. The preview
+//! rehearses those commands. Anything that could create a duplicate, lose an order or let stopped
+//! goods ship is left for a decision of its own.
+
+use std::collections::BTreeMap;
 
 use actix_web::HttpResponse;
 use askama::Template;
+use model::money::Currency;
 use order_service::commands::retry_operation::RetryOperation;
-use order_service::commands::{Command, if_unchanged};
+use order_service::commands::{Command, Forecast, if_unchanged};
 use order_service::id::{OperationId, OrderId};
 use order_service::problem::{Code, Problem};
+use rust_decimal::Decimal;
+use sha2::{Digest, Sha256};
 
 use super::dead_letter_view::DeadLetterView;
 use super::stored_view::StoredIssueView;
-use crate::command::{self, is_done_or_unnecessary, key_for};
+use crate::command::{self, Decision, is_already_resolved, is_done_or_unnecessary, key_for};
 use crate::display::counted;
-use crate::issues;
 use crate::layout::{Layout, with_done};
 use crate::request::{DeskContext, html, redirect};
+use crate::{forecast, issues};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Action {
@@ -34,7 +40,49 @@ struct Selected {
     target: Target,
     is_difference: bool,
     /// Why the action does not apply to it.
-    obstacle: Option<&'static str>,
+    obstacle: Option<String>,
+    /// What the action would do besides, in sentences.
+    consequences: Vec<String>,
+    /// The [digest](Selected::digest) of the consequences that the operator has confirmed.
+    confirmed: Option<String>,
+}
+
+impl Selected {
+    fn digest(&self) -> String {
+        hex::encode(&Sha256::digest(self.consequences.concat())[..4])
+    }
+
+    /// The ID of its operation or stored issue.
+    fn id(&self) -> &str {
+        match &self.target {
+            Target::Operation { operation_id, .. } => operation_id.as_str(),
+            Target::Issue { issue_id, .. } => issue_id,
+        }
+    }
+
+    fn decision(&self, context: &DeskContext, action: Action) -> Decision {
+        match (&self.target, action) {
+            (
+                Target::Operation {
+                    operation_id,
+                    since,
+                },
+                Action::Retry,
+            ) => Decision::retry(context, operation_id, since),
+            (Target::Operation { operation_id, .. }, Action::Close) => {
+                Decision::resolve(context, operation_id, "abandoned")
+            }
+            (Target::Issue { issue_id, seen }, _) => {
+                let outcome = match action {
+                    Action::Retry => "again",
+                    Action::Close if self.is_difference => "accept",
+                    Action::Close => "done",
+                };
+                let seen = seen.as_deref().unwrap_or_default();
+                Decision::resolve_issue(context, issue_id, outcome, seen)
+            }
+        }
+    }
 }
 
 /// What a command is about.
@@ -55,6 +103,8 @@ enum Target {
 struct Preview {
     layout: Layout,
     is_retry: bool,
+    /// What was typed here before the operator went back to the list.
+    reason: String,
     included: Vec<Selected>,
     excluded: Vec<Selected>,
 }
@@ -95,13 +145,14 @@ pub async fn preview(context: DeskContext) -> Result<HttpResponse, Problem> {
     Ok(html(&Preview {
         layout,
         is_retry: action == Action::Retry,
+        reason: context.field("reason").to_owned(),
         included,
         excluded,
     }))
 }
 
 /// `POST /desk/issues/apply`. The issues are assessed again, because they may have changed since the
-/// preview.
+/// preview. One whose consequences are no longer those of the preview stays open.
 pub async fn apply(context: DeskContext) -> Result<HttpResponse, Problem> {
     let (_, action, selected) = selection(&context).await?;
     if action == Action::Close && context.field("reason").is_empty() {
@@ -113,8 +164,21 @@ pub async fn apply(context: DeskContext) -> Result<HttpResponse, Problem> {
     let mut is_complete = true;
     // Oldest first, so that the ERP gets the orders in their sequence.
     for issue in selected.iter().rev() {
-        is_complete &= issue.obstacle.is_none()
-            && is_done_or_unnecessary(submit(&context, action, issue).await)?;
+        let is_as_previewed = issue
+            .confirmed
+            .as_ref()
+            .is_none_or(|seen| *seen == issue.digest());
+        if issue.obstacle.is_some() || !is_as_previewed {
+            is_complete = false;
+            continue;
+        }
+
+        let key = key_for(&context, issue.id());
+        let result = issue
+            .decision(&context, action)
+            .submit(&context, &key)
+            .await;
+        is_complete &= is_done_or_unnecessary(result)?;
     }
     let done = match action {
         _ if !is_complete => "partly",
@@ -124,48 +188,112 @@ pub async fn apply(context: DeskContext) -> Result<HttpResponse, Problem> {
     Ok(redirect(&with_done("/desk/issues", done)))
 }
 
-async fn submit(context: &DeskContext, action: Action, issue: &Selected) -> Result<(), Problem> {
-    match (&issue.target, action) {
-        (
-            Target::Operation {
-                operation_id,
-                since,
-            },
-            Action::Retry,
-        ) => {
-            command::retry(
-                context,
-                &key_for(context, operation_id),
-                operation_id,
-                since,
-            )
-            .await
+/// Finds the consequences of the action for each issue, or an obstacle to it.
+async fn assess(
+    context: &DeskContext,
+    action: Action,
+    selected: &mut [Selected],
+) -> Result<(), Problem> {
+    // Closing needs a reason, which is typed only after the preview.
+    let context = &DeskContext {
+        fields: vec![("reason".to_owned(), "Preview".to_owned())],
+        ..context.clone()
+    };
+
+    // One decision can change what the next does, so those about one order are rehearsed together,
+    // in the sequence in which they're submitted.
+    let mut by_order: BTreeMap<Option<OrderId>, Vec<&mut Selected>> = BTreeMap::new();
+    for issue in selected.iter_mut().rev() {
+        by_order
+            .entry(issue.order_id.clone())
+            .or_default()
+            .push(issue);
+    }
+
+    for (order_id, mut issues) in by_order {
+        loop {
+            issues.retain(|issue| issue.obstacle.is_none());
+            if issues.is_empty() || rehearse(context, action, order_id.clone(), &mut issues).await?
+            {
+                break;
+            }
         }
-        (Target::Operation { operation_id, .. }, Action::Close) => {
-            command::resolve(
-                context,
-                &key_for(context, operation_id),
-                operation_id,
-                "abandoned",
-            )
-            .await
+    }
+    Ok(())
+}
+
+/// Notes what the action does to these issues of one order. Returns `false` if one of them has to be
+/// left out after all, so that the rehearsal doesn't hold for the others.
+async fn rehearse(
+    context: &DeskContext,
+    action: Action,
+    order_id: Option<OrderId>,
+    issues: &mut [&mut Selected],
+) -> Result<bool, Problem> {
+    let mut steps = Vec::new();
+    for issue in issues.iter() {
+        steps.push(issue.decision(context, action).step(context).await?);
+    }
+    let outcomes = command::rehearse(context, order_id, steps, Effects::of).await?;
+
+    for (issue, outcome) in issues.iter_mut().zip(outcomes) {
+        issue.consequences.clear();
+        match outcome {
+            Ok(Some(effects)) if action == Action::Close && effects.releases_goods => {
+                issue.obstacle = Some(RELEASES_GOODS.to_owned());
+                return Ok(false);
+            }
+            Ok(Some(effects)) => issue.consequences = effects.sentences,
+            Ok(None) => {}
+            Err(problem) if is_already_resolved(&problem) => issue.confirmed = None,
+            Err(problem) => issue.obstacle = Some(problem.detail),
         }
-        (Target::Issue { issue_id, seen }, _) => {
-            let outcome = match action {
-                Action::Retry => "again",
-                Action::Close if issue.is_difference => "accept",
-                Action::Close => "done",
-            };
-            let (key, seen) = (
-                key_for(context, issue_id),
-                seen.as_deref().unwrap_or_default(),
-            );
-            command::resolve_issue(context, &key, issue_id, outcome, seen).await
+    }
+    Ok(true)
+}
+
+const RELEASES_GOODS: &str =
+    "Closing this issue would let the goods ship. Resolve it on the order page.";
+
+/// What one decision does to its order.
+struct Effects {
+    releases_goods: bool,
+    sentences: Vec<String>,
+}
+
+impl Effects {
+    fn of(forecast: &Forecast<'_>) -> Effects {
+        let (old, new) = (forecast.before.balance(), forecast.after.balance());
+        let currency = Currency::from_code(&forecast.after.order().currency);
+        let changes = [
+            (
+                new.paid - old.paid,
+                "counts as a payment that you've booked by hand. The service will never send it.",
+            ),
+            (
+                new.refunded - old.refunded,
+                "counts as a refund that you've booked by hand. The service will never send it.",
+            ),
+            (old.refunded - new.refunded, "no longer counts as refunded."),
+        ];
+
+        let mut sentences: Vec<String> = changes
+            .into_iter()
+            .filter(|(amount, _)| *amount > Decimal::ZERO)
+            .filter_map(|(amount, rest)| {
+                Some(format!("{} {rest}", currency?.format_amount(amount)))
+            })
+            .collect();
+        sentences.extend(forecast::sentences(forecast));
+
+        Effects {
+            releases_goods: forecast::releases_goods(forecast),
+            sentences,
         }
     }
 }
 
-/// The form's action, and those of its issues that are still open.
+/// The form's action, and those of its issues that are still open, each with its consequences.
 async fn selection(context: &DeskContext) -> Result<(Layout, Action, Vec<Selected>), Problem> {
     context.who.require(RetryOperation::SPEC.scope)?;
     let action = match context.field("action") {
@@ -183,30 +311,42 @@ async fn selection(context: &DeskContext) -> Result<(Layout, Action, Vec<Selecte
         context.read_with_layout(move |db, tenant_id| issues::newest(db, tenant_id, &gateways));
     let (layout, (dead_letters, stored_issues)) = read.await?;
 
-    let tokens: Vec<&str> = context.values("issue").collect();
-    let token_of = |issue: &DeadLetterView| {
-        tokens
-            .iter()
-            .find(|token| token.split('@').next() == Some(issue.dead_letter.operation_id.as_str()))
-    };
-    let mut selected: Vec<Selected> = dead_letters
-        .iter()
-        .filter_map(|issue| Some(of_dead_letter(issue, token_of(issue)?, action)))
+    // The list selects a stored issue by its ID, and the preview by its tag. The preview also
+    // appends the digest of the consequences to each token.
+    let mut selected = Vec::new();
+    let tokens: Vec<(&str, Option<&str>)> = context
+        .values("issue")
+        .map(|value| match value.split_once('~') {
+            Some((token, digest)) => (token, Some(digest)),
+            None => (value, None),
+        })
         .collect();
-    // The list selects a stored issue by its id, and the preview by its tag.
-    for issue in &stored_issues {
-        let is_its = |token: &&&str| token.rsplit(':').next() == Some(issue.open.issue_id.as_str());
-        selected.extend(
-            tokens
-                .iter()
-                .find(is_its)
-                .map(|token| of_stored_issue(issue, token, action)),
-        );
+    for issue in &dead_letters {
+        let id = issue.dead_letter.operation_id.as_str();
+        let found = tokens
+            .iter()
+            .find(|(token, _)| token.split('@').next() == Some(id));
+        selected.extend(found.map(|&(token, digest)| of_dead_letter(issue, token, digest, action)));
     }
+    for issue in &stored_issues {
+        let id = issue.open.issue_id.as_str();
+        let found = tokens
+            .iter()
+            .find(|(token, _)| token.rsplit(':').next() == Some(id));
+        selected
+            .extend(found.map(|&(token, digest)| of_stored_issue(issue, token, digest, action)));
+    }
+
+    assess(context, action, &mut selected).await?;
     Ok((layout, action, selected))
 }
 
-fn of_dead_letter(issue: &DeadLetterView, token: &str, action: Action) -> Selected {
+fn of_dead_letter(
+    issue: &DeadLetterView,
+    token: &str,
+    digest: Option<&str>,
+    action: Action,
+) -> Selected {
     let obstacle = match action {
         _ if token != issue.token() => {
             Some("There has been another attempt since you selected it.")
@@ -230,11 +370,18 @@ fn of_dead_letter(issue: &DeadLetterView, token: &str, action: Action) -> Select
             operation_id: issue.dead_letter.operation_id.clone(),
             since: issue.seen_at(),
         },
-        obstacle,
+        obstacle: obstacle.map(str::to_owned),
+        consequences: Vec::new(),
+        confirmed: digest.map(str::to_owned),
     }
 }
 
-fn of_stored_issue(issue: &StoredIssueView, token: &str, action: Action) -> Selected {
+fn of_stored_issue(
+    issue: &StoredIssueView,
+    token: &str,
+    digest: Option<&str>,
+    action: Action,
+) -> Selected {
     let obstacle = match action {
         Action::Retry if !issue.allows_recheck => {
             Some("There's nothing to retry. Close the issue once you've dealt with it.")
@@ -272,6 +419,8 @@ fn of_stored_issue(issue: &StoredIssueView, token: &str, action: Action) -> Sele
             issue_id: issue.open.issue_id.clone(),
             seen: (action == Action::Close && token.contains(':')).then(|| token.to_owned()),
         },
-        obstacle,
+        obstacle: obstacle.map(str::to_owned),
+        consequences: Vec::new(),
+        confirmed: digest.map(str::to_owned),
     }
 }
