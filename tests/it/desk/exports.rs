@@ -111,3 +111,20 @@ async fn an_export_has_the_country_tax_refunds_and_invoices(world: World) {
         );
     }
 }
+
+#[db_test]
+async fn an_export_adds_up_the_taxes_of_more_lines_than_one_query_reads(world: World) {
+    let shop = world.shop();
+    for (number, tax) in [("1", "0.01"), ("2", "0.02"), ("3", "0.03")] {
+        let line = json!({"sku": "A", "qty": 1, "taxes": [{"amount": tax}]});
+        let order = with(&json!({"currency": "EUR", "items": vec![line; 1_700]}));
+        shop.post("/v1/orders", number, &order).await.expect(201);
+    }
+
+    let table = Operator::new(&world).await.page("/desk/orders.csv").await;
+    let taxes: Vec<_> = table
+        .lines()
+        .filter_map(|row| row.rsplit(',').nth(3))
+        .collect();
+    assert_eq!(taxes, [r#""tax""#, "51.00", "34.00", "17.00"]);
+}
