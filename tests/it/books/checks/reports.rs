@@ -282,6 +282,28 @@ async fn an_invalid_or_failing_report_changes_nothing_and_holds_up_no_other(worl
 }
 
 #[db_test]
+async fn a_difference_outlasts_an_outage_but_an_agreement_does_not(world: World) {
+    let (receiver, shop) = start(&world, REPORTS_SALES);
+    let agreeing = sell(&world, &shop, "1").await;
+    let differing = sell(&world, &shop, "2").await;
+    let too_low = json!({"status": "confirmed", "documents": [], "toInvoice": 25});
+    report(&receiver, "2", &too_low);
+    run_round(&world).await;
+
+    respond(&receiver, "1", 500, json!({}));
+    respond(&receiver, "2", 500, json!({}));
+    request_checks(&world, &["web/1", "web/2"]).await;
+    run_round(&world).await;
+
+    assert_eq!(
+        world.count("order_checks WHERE failing_since IS NOT NULL"),
+        2
+    );
+    assert_eq!(check_of(&shop, &agreeing).await["verdict"], "not_checked");
+    assert_eq!(check_of(&shop, &differing).await["verdict"], "differs");
+}
+
+#[db_test]
 async fn a_valid_report_ends_the_issue_although_the_queue_has_no_record_of_the_failure(
     world: World,
 ) {

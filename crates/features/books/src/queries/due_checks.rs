@@ -305,8 +305,8 @@ pub enum Ending {
     Failed(Timestamp),
 }
 
-/// Puts a check back, to be due at `next`, or never. Without a read the order has no verdict, and
-/// keeps its figures.
+/// Puts a check back, to be due at `next`, or never. Without a read the order no longer
+/// agrees, and keeps its figures. A difference outlasts a failure, which says nothing about it.
 ///
 /// The check stays due if it was made due again since it was taken, because that cause may be newer
 /// than the read.
@@ -319,7 +319,8 @@ pub fn put_back(
 ) -> Result<(), DbError> {
     let (verdict, checked_at) = match ending {
         Ending::Read(compared_at) => (None, compared_at),
-        Ending::NotReported | Ending::Failed(_) => (Some(Verdict::NotChecked), None),
+        Ending::NotReported => (Some(Verdict::NotChecked), None),
+        Ending::Failed(_) => (None, None),
     };
     let (requested_at, failing_since) = match ending {
         Ending::Read(_) | Ending::NotReported => (None, None),
@@ -329,6 +330,12 @@ pub fn put_back(
     let never = None::<Timestamp>;
     let row = order_checks::table.find((tenant_id, &taken.order_id));
     let as_taken = row.filter(order_checks::due_at.eq(taken.due_at));
+    if failing_since.is_some() {
+        let agreeing = as_taken.filter(order_checks::verdict.eq(Verdict::Agrees));
+        on_db!(&mut *db, |conn| diesel::update(agreeing)
+            .set(order_checks::verdict.eq(Verdict::NotChecked))
+            .execute(conn))?;
+    }
     let rescheduled = on_db!(&mut *db, |conn| diesel::update(as_taken)
         .set((
             order_checks::due_at.eq(next),
@@ -357,10 +364,11 @@ pub fn put_back(
 
 /// Whether the last check of any of a tenant's orders has failed.
 pub fn is_any_failing(db: &mut Db, tenant_id: &TenantId) -> Result<bool, DbError> {
-    // Such an order has no verdict, which lets the query use an index.
+    // Such an order never agrees, which lets the query use an index.
+    let verdicts = [Verdict::NotChecked, Verdict::Differs, Verdict::Accepted];
     let failing = order_checks::table
         .filter(order_checks::tenant_id.eq(tenant_id))
-        .filter(order_checks::verdict.eq(Verdict::NotChecked))
+        .filter(order_checks::verdict.eq_any(verdicts))
         .filter(order_checks::failing_since.is_not_null());
 
     Ok(on_db!(db, |conn| diesel::select(exists(failing)).get_result(conn))?)
