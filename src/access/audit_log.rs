@@ -78,7 +78,7 @@ pub struct Decision {
 }
 
 /// The decisions about these operations, orders or issues, oldest first, each with its target's id.
-pub(crate) fn about(
+pub fn about(
     db: &mut Db,
     tenant_id: &TenantId,
     targets: &[String],

@@ -354,6 +354,7 @@ impl From<HistoryEvent> for EventView {
                 client_id,
                 entry,
                 currency,
+                ..
             } => EventView {
                 by: Some(client_id.into()),
                 reversal: Some(ReversalView::new(entry, currency)),

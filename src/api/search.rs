@@ -134,7 +134,7 @@ const NEEDS_ATTENTION: &str = "orders.order_id IN ( \
 
 /// The orders with a message that waits for the ERP.
 const WAITING: &str = "orders.order_id IN (SELECT order_id FROM outbox \
-    WHERE tenant_id = ? AND destination = 'erp' AND state IN ('waiting', 'leased'))";
+    WHERE tenant_id = ? AND destination IN ('erp', 'erp.refund') AND state IN ('waiting', 'leased'))";
 
 /// The next page of at most `limit` orders.
 pub fn page(

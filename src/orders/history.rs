@@ -66,6 +66,8 @@ pub enum EventData {
         entry: ReversalEntry,
         /// The order's currency.
         currency: String,
+        /// Whether the payment was withdrawn, because its money never came.
+        is_withdrawal: bool,
     },
     /// A refund was recorded.
     Refund {
@@ -282,6 +284,7 @@ fn reversals(order: &OrderRow) -> Result<Vec<HistoryEvent>, DbError> {
                 client_id: stored.client_id,
                 entry,
                 currency: order.currency.clone(),
+                is_withdrawal: stored.is_withdrawal,
             },
         });
     }

@@ -369,6 +369,9 @@ async fn a_transfer_that_never_came_leaves_the_order_unpaid_until_the_shop_marks
         .record(&page, "never", "never_came", total)
         .await
         .expect(303);
+    let page = fixture.page().await;
+    assert_shows(&page, &["Payment withdrawn: 12.50 EUR"]);
+    assert!(!page.contains("never-came"), "{page}");
 
     // The shop keeps its date of payment, which records nothing while the order is on hold.
     save(12, "on-hold").await;

@@ -19,6 +19,7 @@ use support::world::{TENANT, World};
 
 use super::balance::assert_shows;
 use super::page_at;
+use super::repairs::Operator;
 
 /// The path of the page of the only order's first export.
 pub fn page_of_export(world: &World) -> String {
@@ -212,4 +213,50 @@ async fn a_secret_that_the_erp_echoes_is_neither_shown_nor_stored_nor_logged(wor
             "{place}"
         );
     }
+}
+
+#[db_test]
+async fn the_page_has_a_guests_name_a_cancellations_reason_and_a_parcels_date(world: World) {
+    let shop = world.caller(TENANT, "shop", &["orders:write", "shipments:write"]);
+    let operator = Operator::new(&world).await;
+    let order = json!({
+        "customer": {"email": "jana@customer.example"}, "currency": "EUR",
+        "billingAddress": {"firstName": "Jana", "lastName": "Novak"},
+        "items": [{"lineId": "1", "sku": "MUG", "qty": 1}],
+    });
+    support::relay::connect_sandbox(&world, TENANT);
+    let mut ids = Vec::new();
+    for key in ["cancelled", "shipped"] {
+        let made = shop
+            .post("/v1/orders", key, &order)
+            .await
+            .expect(201)
+            .json();
+        ids.push(made["orderId"].as_str().expect("an ID").to_owned());
+    }
+    ManualRelay::new(&world, &[]).drain(&world).await;
+
+    let list = operator.page("/desk/orders").await;
+    assert_eq!(list.matches("<td>Jana Novak</td>").count(), 2, "{list}");
+
+    let path = format!("/desk/orders/{}", ids[0]);
+    assert!(html::text(&operator.page(&path).await, "#unpaid").contains("mark the order as paid"));
+    let reason = [("reason", "Ordered twice.")];
+    operator
+        .post(&format!("{path}/cancel"), &reason)
+        .await
+        .expect(303);
+    let page = operator.page(&path).await;
+    assert!(
+        html::text(&page, "#history li")
+            .contains("Cancellation requested by anna Reason: Ordered twice."),
+        "{page}"
+    );
+    assert!(html::select(&page, "#unpaid").is_empty());
+
+    let parcel =
+        json!({"orderId": ids[1], "externalShipmentId": "1", "shippedAt": "2026-03-02T10:00:00Z"});
+    shop.post("/v1/shipments", "s", &parcel).await.expect(201);
+    let page = operator.page(&format!("/desk/orders/{}", ids[1])).await;
+    assert!(page.contains(">2 Mar 2026<"), "{page}");
 }

@@ -151,3 +151,31 @@ async fn every_link_leads_to_the_orders_behind_its_figure(world: World) {
     );
     assert_ne!(html::select(&flagged, ".flagged"), [] as [&str; 0]);
 }
+
+#[db_test]
+async fn a_refund_waits_for_the_erp_and_its_order_still_has_its_difference(world: World) {
+    let [order_id] = exported(&world, ["Ada"]).await;
+    let shop = world.caller(TENANT, "shop", &["payments:write"]);
+    let payment = json!({"orderId": order_id, "amount": 30, "currency": "EUR", "method": "card"});
+    shop.post("/v1/payments", "p", &payment).await.expect(201);
+    world
+        .database()
+        .execute("UPDATE outbox SET state = 'delivered'");
+    check(&world, &order_id, "INV/1", "27");
+    let operator = Operator::new(&world).await;
+    assert!(html::select(&operator.page("/desk").await, "#awaiting").is_empty());
+
+    let refund = json!({"orderId": order_id, "amount": 5, "currency": "EUR"});
+    shop.post("/v1/refunds", "r", &refund).await.expect(201);
+
+    let overview = operator.page("/desk").await;
+    assert!(
+        overview.contains("<strong>1</strong>orders with something to send"),
+        "{overview}"
+    );
+    let waiting = operator.page("/desk/orders?status=waiting").await;
+    assert_eq!(html::select(&waiting, ".orders tbody tr").len(), 1);
+
+    assert_eq!(html::text(&overview, "#books .badge"), "No");
+    assert!(html::text(&overview, "#awaiting").starts_with("1 order has an open difference."));
+}

@@ -67,6 +67,12 @@ pub fn non_blank(text: &str) -> Option<&str> {
 /// The company's name, or else the person's, or else any identifier.
 #[must_use]
 pub fn customer_name(order: &Order) -> String {
+    known_customer_name(order).unwrap_or_else(|| "Guest".to_owned())
+}
+
+/// Like [`customer_name`], but `None` if nothing in the order identifies the customer.
+#[must_use]
+pub fn known_customer_name(order: &Order) -> Option<String> {
     let named = |text: &Option<String>| non_blank(text.as_deref()?).map(str::to_owned);
     let customer = order.customer.as_ref();
     let of_address = |address: &Address| {
@@ -80,7 +86,6 @@ pub fn customer_name(order: &Order) -> String {
         .or_else(|| of_address(order.shipping_address.as_ref()?))
         .or_else(|| named(&customer?.email))
         .or_else(|| order.customer_id.clone())
-        .unwrap_or_else(|| "Guest".to_owned())
 }
 
 /// The shop's customer id, unless the customer is a guest.

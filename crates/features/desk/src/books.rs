@@ -8,6 +8,7 @@ use order_service::orders::rows::order_check::Verdict;
 use order_service::orders::verdicts::{self, Checking, VerdictCounts};
 
 use super::badge::{self, Badge, Tone};
+use super::queries;
 use super::unbooked::UnbookedTable;
 
 /// The overview shows the unbooked money of this many orders.
@@ -20,6 +21,8 @@ pub struct BooksSummary {
     tenant: TenantId,
     checking: Checking,
     counts: VerdictCounts,
+    /// The orders with an open difference, including those that have changed since their check.
+    open_differences: i64,
     unbooked: UnbookedTable,
     debts: Vec<Debts>,
 }
@@ -36,6 +39,7 @@ impl BooksSummary {
             checking,
             unbooked: UnbookedTable::read(db, tenant_id, checking, None, UNBOOKED_ORDERS)?,
             counts: verdicts::counts(db, tenant_id)?,
+            open_differences: queries::count_with_open_difference(db, tenant_id)?,
             debts: debts::totals(db, tenant_id)?,
         })
     }
@@ -43,7 +47,8 @@ impl BooksSummary {
     /// Whether checks are running, and have had no result.
     fn has_no_verdict(&self) -> bool {
         let counts = self.counts;
-        self.checking == Checking::Running && counts.agrees + counts.differs + counts.accepted == 0
+        let checked = counts.agrees + counts.differs + counts.accepted + self.open_differences;
+        self.checking == Checking::Running && checked == 0
     }
 
     fn answer(&self) -> Badge {
@@ -53,7 +58,7 @@ impl BooksSummary {
             accepted,
             not_checked,
         } = self.counts;
-        if differs > 0 {
+        if differs > 0 || self.open_differences > 0 {
             Badge(Tone::Bad, "No")
         } else if self.checking != Checking::Running || agrees + accepted == 0 {
             Badge(Tone::Neutral, "Unknown")

@@ -1,10 +1,13 @@
 //! `/desk/orders/{orderId}`: an order's status, issues, content, money, parcels and history.
 
+use std::collections::HashMap;
+
 use actix_web::HttpResponse;
 use askama::Template;
 use ledger::{Ledger, Stop};
 use model::money::Currency;
 use model::order::{Address, LineKind, OrderLine};
+use order_service::access::audit_log;
 use order_service::commands::if_unchanged;
 use order_service::connections::connection::{self, Connection, Destination};
 use order_service::connections::connectors::{self, Gateways};
@@ -21,7 +24,7 @@ use rust_decimal::Decimal;
 
 use super::badge::Badges;
 use super::check::CheckView;
-use super::display::DisplayTime;
+use super::display::{DisplayTime, ZonedTime};
 use super::issues::dead_letter_view::{self, DeadLetterView};
 use super::issues::stored_view::{self, StoredIssueView};
 use super::layout::Layout;
@@ -57,6 +60,8 @@ struct Page {
     check: CheckView,
     totals: Vec<totals::Row>,
     transactions: Vec<Transaction>,
+    /// When each parcel was reported, by the ERP's ID of it.
+    parcels_reported_at: HashMap<String, db::Timestamp>,
     money_forms: Vec<MoneyForm>,
     /// The methods that a further payment can have.
     payment_methods: Vec<String>,
@@ -143,6 +148,16 @@ impl Transaction {
                 [Some(&payment.method), payment.reference.as_ref()],
                 payment.amount,
                 payment.paid_at,
+            ),
+            EventData::Reversal {
+                entry,
+                is_withdrawal: true,
+                ..
+            } => (
+                "Withdrawn payment",
+                [entry.reversal.reason.as_ref(), None],
+                -entry.reversal.amount,
+                None,
             ),
             EventData::Reversal { entry, .. } => (
                 "Reversal",
@@ -251,6 +266,7 @@ fn read(
     operation_ids.dedup();
     let messages = queries::messages(db, tenant_id, &operation_ids)?;
     let effects = timeline::effects::read(db, tenant_id, &events, &messages)?;
+    let decisions = audit_log::about(db, tenant_id, &[order_id.to_string()])?;
 
     let links = Sites::read(db, tenant_id)?.links(&entry, may_be_in_erp);
 
@@ -276,6 +292,7 @@ fn read(
             .chain(totals::of_balance(&ledger.balance()))
             .collect(),
         transactions: Transaction::all(&events, &ledger),
+        parcels_reported_at: parcels_reported_at(&events),
         money_forms,
         payment_methods,
         withdrawable: payments
@@ -287,7 +304,7 @@ fn read(
         } else {
             Vec::new()
         },
-        lines: timeline::lines(&events, &messages, &effects),
+        lines: timeline::lines(&events, &messages, &effects, &decisions),
         layout,
         entry,
         dead_letters,
@@ -296,6 +313,16 @@ fn read(
         row,
         ledger,
     }))
+}
+
+fn parcels_reported_at(events: &[HistoryEvent]) -> HashMap<String, db::Timestamp> {
+    let parcel = |event: &HistoryEvent| match &event.data {
+        EventData::Shipment { shipment, .. } => {
+            Some((shipment.external_shipment_id.clone(), event.at))
+        }
+        _ => None,
+    };
+    events.iter().filter_map(parcel).collect()
 }
 
 /// The status in the order's last snapshot, such as `on-hold`. `None` if the order came through the
@@ -431,6 +458,21 @@ impl Page {
             .filter(|(qty, _)| !qty.is_zero())
             .map(|(qty, what)| format!("{} {what}", qty.normalize()))
             .collect()
+    }
+
+    /// The day on which a parcel left, or else on which it was reported.
+    fn shipped_on(&self, shipment: &Shipment) -> Option<ZonedTime> {
+        let reported_at = self.parcels_reported_at.get(&shipment.external_shipment_id);
+        let at = shipment.shipped_at.or(reported_at.copied())?;
+        Some(self.layout.date(at))
+    }
+
+    /// Whether an operator may look for a payment form, although only the shop can report this one.
+    fn awaits_first_payment(&self) -> bool {
+        let balance = self.ledger.balance();
+        let is_unpaid = balance.paid.is_zero() && balance.payable() != Some(Decimal::ZERO);
+        let has_form = self.money_forms.iter().any(|form| form.is_payment);
+        self.layout.may_decide && self.ledger.state().is_active() && is_unpaid && !has_form
     }
 
     /// What a parcel contains, such as `2 × Mug, 1 × Tea`.

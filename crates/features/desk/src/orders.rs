@@ -44,6 +44,14 @@ struct Page {
     next: Option<String>,
 }
 
+impl Page {
+    fn filters_in_use(&self) -> usize {
+        let selected = self.selects.iter().map(|select| &select.selected);
+        let values = selected.chain([&self.currency, &self.from, &self.to]);
+        values.filter(|value| !value.is_empty()).count()
+    }
+}
+
 /// A filter with a fixed set of values.
 struct Select {
     name: &'static str,

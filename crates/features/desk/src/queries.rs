@@ -126,26 +126,9 @@ pub fn number<'a>(order: &'a Order, order_id: &'a OrderId) -> &'a str {
         .map_or(order_id.as_str(), String::as_str)
 }
 
-/// The customer's display name: the company, else the name, the email address, or the shop's id.
+/// The customer's display name, as the ERP gets it. Empty if the order has none.
 pub fn customer(order: &Order) -> String {
-    let known = order.customer.as_ref().and_then(|customer| {
-        let firm = customer
-            .business
-            .as_ref()
-            .and_then(|business| business.name.clone());
-        let names: Vec<&str> = [&customer.first_name, &customer.last_name]
-            .into_iter()
-            .flatten()
-            .map(String::as_str)
-            .collect();
-        let split = (!names.is_empty()).then(|| names.join(" "));
-        firm.or_else(|| customer.name.clone())
-            .or(split)
-            .or_else(|| customer.email.clone())
-    });
-    known
-        .or_else(|| order.customer_id.clone())
-        .unwrap_or_default()
+    connector::erp::text::known_customer_name(order).unwrap_or_default()
 }
 
 /// Loads these orders, keyed by id.
@@ -497,11 +480,25 @@ pub fn delivery_times(
 pub fn count_waiting_orders(db: &mut Db, tenant_id: &TenantId) -> Result<i64, DbError> {
     Ok(on_db!(db, |conn| outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
-        .filter(outbox::destination.eq(Destination::Erp))
+        .filter(outbox::destination.eq_any([Destination::Erp, Destination::Refunds]))
         .filter(sql::<Bool>("outbox.state IN ('waiting', 'leased')"))
         // The expression keeps the planner from scanning the index by order for its sort order.
         .select(sql::<BigInt>("count(DISTINCT outbox.order_id || '')"))
         .get_result(conn))?)
+}
+
+/// How many orders have an open issue about a difference, whatever their verdict.
+pub fn count_with_open_difference(db: &mut Db, tenant_id: &TenantId) -> Result<i64, DbError> {
+    Ok(on_db!(db, |conn| Unprepared(
+        issues::table
+            .filter(issues::tenant_id.eq(tenant_id))
+            .filter(sql::<Bool>("issues.state = 'open'"))
+            .filter(issues::code.eq_any(IssueCode::matching(IssueCode::is_difference)))
+            .select(sql::<BigInt>(
+                "count(DISTINCT issues.channel || '/' || issues.external_order_id)"
+            ))
+    )
+    .get_result(conn))?)
 }
 
 /// The creation times of pending messages; a sample if there are many.

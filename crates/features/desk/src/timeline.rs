@@ -6,6 +6,7 @@
 use connector::erp::MessageType;
 use model::money::Currency;
 use model::order::diff;
+use order_service::access::audit_log::Decision;
 use order_service::connections::connection::outcome::Outcome;
 use order_service::db;
 use order_service::id::{ClientId, MessageId};
@@ -89,8 +90,14 @@ pub fn arrival(events: &[HistoryEvent]) -> Option<db::Timestamp> {
     })
 }
 
-/// Formats the events, oldest first. `messages` are those of the events' operations.
-pub fn lines(events: &[HistoryEvent], messages: &[MessageSummary], effects: &Effects) -> Vec<Line> {
+/// Formats the events, oldest first. `messages` are those of the events' operations, and `decisions`
+/// are the audit log's entries about the order itself.
+pub fn lines(
+    events: &[HistoryEvent],
+    messages: &[MessageSummary],
+    effects: &Effects,
+    decisions: &[(String, Decision)],
+) -> Vec<Line> {
     let mut lines = Vec::new();
 
     for (index, event) in events.iter().enumerate() {
@@ -110,10 +117,28 @@ pub fn lines(events: &[HistoryEvent], messages: &[MessageSummary], effects: &Eff
     // The sort is stable, so a command stays ahead of the message that it has queued.
     lines.sort_by_key(|line| line.at.0);
 
+    for (_, decision) in decisions {
+        add_reason(&mut lines, decision);
+    }
     for line in &mut lines {
         line.by.take_if(|by| OWN_CLIENTS.contains(&&*by));
     }
     lines
+}
+
+/// Adds an operator's reason to the entry of the command that has recorded it. Everything that a
+/// command writes has the same time.
+fn add_reason(lines: &mut [Line], decision: &Decision) {
+    let is_its_command = |line: &&mut Line| {
+        line.at.0 == decision.at && line.by.as_ref() == Some(&decision.client_id)
+    };
+
+    if let Some(reason) = &decision.reason
+        && let Some(line) = lines.iter_mut().find(is_its_command)
+    {
+        let separator = if line.detail.is_empty() { "" } else { " · " };
+        line.detail = format!("{}{separator}Reason: {reason}", line.detail);
+    }
 }
 
 fn has_attempt(message: &MessageSummary, events: &[HistoryEvent]) -> bool {
@@ -304,13 +329,19 @@ fn line(event: HistoryEvent, effect: Option<&Effect>) -> Option<Line> {
             client_id,
             entry,
             currency,
+            is_withdrawal,
         } => {
             let amount = Currency::from_code(&currency)
                 .map(|currency| currency.format_amount(entry.reversal.amount));
+            let (title, detail) = if is_withdrawal {
+                ("Payment withdrawn", "The money never came.".to_owned())
+            } else {
+                ("Payment reversed", entry.reversal.reference)
+            };
             Line {
-                title: format!("Payment reversed: {}", amount.unwrap_or_default()),
+                title: format!("{title}: {}", amount.unwrap_or_default()),
                 by: Some(client_id),
-                detail: entry.reversal.reference,
+                detail,
                 ..plain
             }
         }

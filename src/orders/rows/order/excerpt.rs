@@ -15,16 +15,18 @@ use crate::id::{OrderId, TenantId};
 use crate::on_db;
 
 /// Use instead of `orders::document` in a list query. [`read`](super::read) parses it into an order
-/// that has only the customer, the totals, the date and the shop's ids.
+/// that has only the customer, the addresses, the totals, the date and the shop's ids.
 pub fn excerpt(db: &Db) -> SqlLiteral<Text> {
     sql(match db {
         Db::Postgres(_) | Db::Citus(_) => {
             "(SELECT json_object_agg(key, value)::text FROM json_each(orders.document::json) WHERE key IN \
-             ('customerId', 'customer', 'currency', 'totals', 'externalOrderId', 'externalOrderNumber', 'placedAt'))"
+             ('customerId', 'customer', 'currency', 'totals', 'externalOrderId', 'externalOrderNumber', 'placedAt', \
+             'billingAddress', 'shippingAddress'))"
         }
         Db::Sqlite(_) => {
             "(SELECT json_group_object(key, orders.document -> key) FROM json_each(orders.document) WHERE key IN \
-             ('customerId', 'customer', 'currency', 'totals', 'externalOrderId', 'externalOrderNumber', 'placedAt'))"
+             ('customerId', 'customer', 'currency', 'totals', 'externalOrderId', 'externalOrderNumber', 'placedAt', \
+             'billingAddress', 'shippingAddress'))"
         }
     })
 }

@@ -215,6 +215,8 @@ function onPageShow({ persisted }) {
 }
 
 localise(document);
+// On a phone, the filters would fill the first screen.
+if (matchMedia("(max-width: 52rem)").matches) document.getElementById("filter-fold")?.removeAttribute("open");
 window.addEventListener("load", openLinkedForm);
 // Unlike `hashchange`, this event also fires when the same link is followed again.
 window.addEventListener("popstate", openLinkedForm);
