@@ -384,3 +384,22 @@ async fn a_pre_order_waits_even_if_it_counts_as_a_purchase(world: World) {
     send(&world, &shop, &at(9, "processing", true)).await;
     assert_eq!(stop(&world), "ships");
 }
+
+#[db_test(either)]
+async fn a_free_order_on_hold_is_imported_once_it_is_resumed(world: World) {
+    let (shop, _erp) = with_erp(&world, "all");
+    let free = |hour, status, is_paid| {
+        let mut order = at(hour, status, is_paid);
+        (order["total"], order["total_tax"]) = (json!("0.00"), json!("0.00"));
+        order
+    };
+
+    for (hour, is_paid) in [(7, false), (8, true)] {
+        send(&world, &shop, &free(hour, "on-hold", is_paid)).await;
+        assert_eq!(stop(&world), "not imported");
+        assert!(has_only(&world, "import_unconfirmed"));
+    }
+
+    send(&world, &shop, &free(9, "processing", true)).await;
+    assert_eq!((stop(&world), codes(&world).len()), ("ships", 0));
+}

@@ -129,8 +129,17 @@ impl InboxPlanner<'_> {
             return Some(issue.detail(detail).advice(ship_anyway));
         }
 
-        // Such an order can't wait for its payment, which comes only after the delivery.
         let order = self.facts.current.order.as_ref().ok()?;
+
+        // A new order's goods are held by waiting for a payment, and this one needs none.
+        let is_on_hold = self.is_on_hold_at_import() || is_paid_on_hold(&self.facts.current);
+        if order.gross() == Some(Decimal::ZERO) && is_on_hold {
+            let detail = "The order wasn't imported, because it's free and on hold in the shop. \
+                          It's imported as soon as you resume it there.";
+            return Some(issue.detail(detail).advice(ship_anyway));
+        }
+
+        // Such an order can't wait for its payment, which comes only after the delivery.
         if is_cash_on_delivery(order) && self.is_on_hold_at_import() {
             let detail = "The order wasn't imported, because it's cash on delivery and on hold in \
                           the shop. It's imported as soon as you resume it there.";
