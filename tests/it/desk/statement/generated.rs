@@ -72,13 +72,12 @@ async fn generated_months_are_bridged_to_the_cent(world: World) {
 
     let mut ids = Vec::new();
     for (number, story) in stories.iter().enumerate() {
-        ids.push(post(&shop, "/v1/orders", &story.orders(number)[0]).await);
+        let id = post(&shop, "/v1/orders", &story.orders(number)[0]).await;
+        relay.drain(&world).await;
+        play(&shop, &id, number, story).await;
+        relay.drain(&world).await;
+        ids.push(id);
     }
-    relay.drain(&world).await;
-    for (number, story) in stories.iter().enumerate() {
-        play(&shop, &ids[number], number, story).await;
-    }
-    relay.drain(&world).await;
 
     let reports = stories.iter().map(Story::report).enumerate();
     check_all(&world, &receiver, reports.collect()).await;
@@ -109,12 +108,8 @@ async fn play(shop: &Caller, id: &str, number: usize, story: &Story) {
         post(shop, "/v1/payments", &payment).await;
     }
     if matches!(story.change, Change::AddMug | Change::RemoveMug) {
-        let read = shop.get(&path).await.expect(200);
-        let amend = shop
-            .request(Method::POST, &format!("{path}/amend"))
-            .header("Idempotency-Key", id)
-            .header("If-Match", read.header("etag").unwrap());
-        send(amend.json(&story.orders(number)[1])).await.expect(200);
+        let edit = shop.command(Method::PUT, &path, id, &story.orders(number)[1]);
+        send(edit.header("If-Match", "*")).await.expect(200);
     }
     for refund in story.refunds(id) {
         post(shop, "/v1/refunds", &refund).await;

@@ -247,7 +247,7 @@ impl Story {
         let body = |goods: Goods, month: Month, items: Value| {
             json!({
                 "orderId": order_id, "amount": goods.total().to_string(), "currency": "EUR",
-                "items": items, "refundedAt": TIMES[month], "returnedVia": "bank",
+                "items": items, "refundedAt": TIMES[month],
             })
         };
         let repayment = self.repaid_in().map(|month| body(MUG, month, json!([])));

@@ -69,6 +69,8 @@ pub(super) struct Item {
     gap: Gap,
     /// Whether the other side has an entry with the same amount.
     has_twin: bool,
+    /// The place of the ERP's last entry that posts a part of it.
+    posting: Option<usize>,
 }
 
 impl Item {
@@ -79,6 +81,7 @@ impl Item {
             day,
             gap,
             has_twin: false,
+            posting: None,
         }
     }
 
@@ -133,7 +136,9 @@ pub(super) fn explain(
     if check.is_some() {
         bridge.pair_amounts();
         bridge.pair_taxes();
-        bridge.date_unposted_differences();
+        if bridge.differs {
+            bridge.place_differences();
+        }
         bridge.explain_remainders(tax_differs);
     } else {
         bridge.leave_unchecked();
@@ -275,18 +280,27 @@ impl Bridge {
         }
     }
 
-    /// The ERP may be going to post a wrong amount. That has no month, so the order's latest entry
-    /// lists it, as a difference that isn't posted yet.
-    fn date_unposted_differences(&mut self) {
-        let dated = self
-            .items
-            .partition_point(|item| item.source != Source::Unposted);
-        if !self.differs || dated == 0 {
-            return;
+    /// Moves each difference to the month in which an accountant would look for it.
+    fn place_differences(&mut self) {
+        let is_dated = |item: &Item| item.source != Source::Unposted;
+        let dated = self.items.partition_point(is_dated);
+
+        // A posting that is too low has the difference itself, like one that is too high.
+        for place in 0..dated {
+            let Item { gap, posting, .. } = self.items[place];
+            if let Some(posting) = posting
+                && gap.amount.abs() > self.tolerance.amount
+            {
+                self.cancel(place, posting, gap);
+            }
         }
 
-        for unposted in dated..self.items.len() {
-            self.cancel(dated - 1, unposted, -self.items[unposted].gap);
+        // A wrong amount that isn't posted yet has no month, so the order's latest entry lists it.
+        if let Some(latest) = dated.checked_sub(1) {
+            for unposted in dated..self.items.len() {
+                let gap = self.items[unposted].gap;
+                self.cancel(latest, unposted, -gap);
+            }
         }
     }
 
@@ -317,6 +331,10 @@ impl Bridge {
             _ => gap,
         };
         self.cancel(one, other, common);
+
+        if is_posting(&self.items[one], &self.items[other]) {
+            self.items[one].posting = Some(other);
+        }
     }
 
     /// Takes `gap` from one entry, and its opposite from a later one.

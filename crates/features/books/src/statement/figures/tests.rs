@@ -181,6 +181,7 @@ fn a_difference_has_its_own_amount() {
     let rows = [
         ("T 238 10, C 119 10", "T 129 10", "", "turnover SetOff -119, turnover Difference 10, credits SetOff -119", ""),
         ("T 238 10, C 119 10", "T 109 10", "", "turnover SetOff -119, turnover Difference -10, credits SetOff -119", ""),
+        ("T 100 10", "T 90 11", "", "turnover PostedInOtherMonth -100", "turnover FromOtherMonth 100, turnover Difference -10"),
         ("T 100 10, C 30 10", "T 100 10", "", "credits Difference -30", ""),
         ("T 100 10, C 30 11", "T 110 10", "", "turnover Difference 10", "credits Difference -30"),
         ("T 100 10, C 30 11", "", "", "turnover Difference -100", "credits Difference -30"),
