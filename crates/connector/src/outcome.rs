@@ -189,6 +189,10 @@ pub enum Failure {
     /// still do so at any time, so only an operator can have the message sent again.
     #[error("{0}")]
     Unconfirmed(String),
+    /// The receiver has returned a 2xx whose body reports an error. It may have stored a part of
+    /// the message, and would report the same again, so an operator has to check.
+    #[error("{0}")]
+    ReportedError(String),
     /// A receiver that recognises copies has reported a conflict, and nothing shows whether that
     /// is a duplicate or a lock. Another copy can find out, once the lock is gone.
     #[error("{0}")]
@@ -222,6 +226,7 @@ impl Failure {
             | Failure::NoDestination => FailureKind::NotSent,
             Failure::Unknown(_)
             | Failure::Unconfirmed(_)
+            | Failure::ReportedError(_)
             | Failure::Contended(_)
             | Failure::MayPredateRestore
             | Failure::NotListed => FailureKind::Unknown,

@@ -53,6 +53,7 @@ impl Outcome {
             Err(
                 Failure::Unknown(_)
                 | Failure::Unconfirmed(_)
+                | Failure::ReportedError(_)
                 | Failure::Contended(_)
                 | Failure::MayPredateRestore
                 | Failure::NotListed,

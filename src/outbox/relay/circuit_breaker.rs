@@ -166,8 +166,8 @@ impl Signal {
             // The receiver has responded, but perhaps not for the ERP behind it.
             // A restore says nothing about the receiver at all.
             Failure::Unconfirmed(_) | Failure::MayPredateRestore => return None,
-            // A lock on one record must not hold up the others.
-            Failure::Contended(_) => return Some(Signal::Responded),
+            // A lock on one record, or an error about it, must not hold up the others.
+            Failure::Contended(_) | Failure::ReportedError(_) => return Some(Signal::Responded),
             _ => {}
         }
 

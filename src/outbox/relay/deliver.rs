@@ -307,6 +307,10 @@ impl<T: Transport> Attempt<'_, T> {
                 )
             }
             Err(failure @ Failure::Contended(_)) => self.contended(failure),
+            Err(failure @ Failure::ReportedError(_)) => Report {
+                next: Next::Operator,
+                ..Report::failed(failure)
+            },
             Err(failure) => Report {
                 // A destination that has just responded to a lookup is not frozen.
                 has_stalled: window_end.is_none() && self.has_stalled(&failure),

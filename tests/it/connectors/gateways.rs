@@ -180,6 +180,7 @@ async fn webhook_responses_are_classified() {
             Err(Failure::TurnedAway { .. }) => "turned away",
             Err(Failure::Unconfirmed(_)) => "unconfirmed",
             Err(Failure::Unknown(_) | Failure::NotListed | Failure::MayPredateRestore) => "unknown",
+            Err(Failure::ReportedError(_)) => "reported an error",
             Err(Failure::Contended(_)) => "contended",
             Err(Failure::NoDestination) => "nobody there",
             Err(Failure::StaleLookup) => "stale lookup",

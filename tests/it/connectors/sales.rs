@@ -87,6 +87,7 @@ pub fn name_of(failure: &Failure) -> &'static str {
         Failure::Unavailable { .. } | Failure::TurnedAway { .. } => "unavailable",
         Failure::Unknown(_)
         | Failure::Unconfirmed(_)
+        | Failure::ReportedError(_)
         | Failure::Contended(_)
         | Failure::MayPredateRestore
         | Failure::NotListed => "unknown",

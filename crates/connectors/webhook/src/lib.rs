@@ -257,7 +257,9 @@ impl Webhook {
                 detail: describe(peer, &response),
                 retry_after: None,
             }),
-            _ if response.is_html() => Err(classify(peer, &response, delivery.now)),
+            _ if response.is_html() || Proof::of(&response) == Proof::ReportsError => {
+                Err(classify(peer, &response, delivery.now))
+            }
             200 => {
                 let receipt = Receipt::already_there(erp_reference(&response));
                 Ok(Confirmation::Found(receipt))
@@ -298,6 +300,10 @@ impl Webhook {
                 ..Receipt::CANCELLED
             }),
             Proof::Acknowledged => Ok(Receipt::created(erp_reference(response))),
+            Proof::ReportsError => Err(Failure::ReportedError(describe(
+                self.client.peer(),
+                response,
+            ))),
             Proof::Conflict => self.confirm_duplicate(response, delivery).await,
             _ => Err(classify(self.client.peer(), response, delivery.now)),
         }
@@ -397,6 +403,12 @@ impl Gateway for Webhook {
                  A receiver must respond to GET URL/REFERENCE without HTML, and Apache needs 'AllowEncodedSlashes NoDecode'"
             )),
             410 => wrong("this endpoint no longer exists; check the URL"),
+            _ if Proof::of(&response) == Proof::ReportsError => {
+                Err(Failure::Misconfigured(format!(
+                    "{}; fix that error, or return 404 for an unknown order",
+                    describe(peer, &response)
+                )))
+            }
             _ if matches!(Proof::of(&response), Proof::Busy | Proof::Nothing) => {
                 wrong("a message would fail now; check its log, and try again later")
             }

@@ -1,8 +1,9 @@
 //! What a receiver's response proves. The same table is in
 //! `docs/reference/webhooks.md#how-the-service-handles-responses`.
 //!
-//! A receiver may sit behind a gateway or a workflow tool that responds in its place. So only the
-//! status decides, and never the words, and whatever could follow a commit proves nothing.
+//! A receiver may sit behind a gateway or a workflow tool that responds in its place. So the status
+//! decides, and never the words, and whatever could follow a commit proves nothing. The body can
+//! only take proof away, by being an HTML page or by having a field that flags an error.
 
 use connector::Failure;
 use connector::http::{Peer, Response, retry_after};
@@ -10,13 +11,15 @@ use model::json::{self, Json};
 use model::time::Timestamp;
 
 use crate::UNAUTHORIZED_HINT;
-use crate::words::words;
+use crate::words::{field, words};
 
 /// What the response to a message proves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Proof {
     /// The message was taken. Only an `erpReference` shows that it was also stored.
     Acknowledged,
+    /// The status says that the message was taken, and the body says that it has failed.
+    ReportsError,
     /// The receiver has the message already, or has met a lock. An `erpReference` shows the first.
     Conflict,
     /// Nothing happened, because the receiver will not have this message.
@@ -38,6 +41,8 @@ impl Proof {
         match response.status {
             // A login form or a maintenance notice has responded in the receiver's place.
             200..=299 if response.is_html() => Proof::Nothing,
+            // JSON-RPC, GraphQL and many workflow tools respond 200 to everything.
+            200..=299 if reports_error(response) => Proof::ReportsError,
             200..=299 => Proof::Acknowledged,
 
             // A script may store the order, and then redirect to its result. Some frameworks use
@@ -66,6 +71,43 @@ impl Proof {
     }
 }
 
+/// Whether the body has `error` or `errors`, or denies `success` or `ok`. An `erpReference` outweighs
+/// that: the receiver has stored the message, and the error is about something else.
+fn reports_error(response: &Response) -> bool {
+    let Ok(body) = json::parse(response.body.as_bytes()) else {
+        return false;
+    };
+
+    let has_error = ["error", "errors"]
+        .iter()
+        .filter_map(|name| field(&body, name))
+        .any(|error| !is_empty(error) && !is_false(error));
+    let denies_success = ["success", "ok"]
+        .iter()
+        .filter_map(|name| field(&body, name))
+        .any(is_false);
+
+    (has_error || denies_success) && erp_reference(response).is_none()
+}
+
+fn is_empty(value: &Json) -> bool {
+    match value {
+        Json::Null => true,
+        Json::Text(text) => text.trim().is_empty(),
+        Json::Array(items) => items.is_empty(),
+        Json::Object(fields) => fields.is_empty(),
+        Json::Bool(_) | Json::Number(_) => false,
+    }
+}
+
+/// Whether the value is `false` or `0`, with or without quotes.
+fn is_false(value: &Json) -> bool {
+    let text = value
+        .as_text()
+        .map_or_else(|| value.to_string(), str::to_owned);
+    text.eq_ignore_ascii_case("false") || text == "0"
+}
+
 /// The failure of a request whose response is not the success that its caller has hoped for.
 pub(crate) fn classify(peer: Peer, response: &Response, now: Timestamp) -> Failure {
     let detail = describe(peer, response);
@@ -84,7 +126,7 @@ pub(crate) fn classify(peer: Peer, response: &Response, now: Timestamp) -> Failu
             detail,
             retry_after,
         },
-        Proof::Acknowledged | Proof::Nothing => Failure::Unknown(detail),
+        Proof::Acknowledged | Proof::ReportsError | Proof::Nothing => Failure::Unknown(detail),
     }
 }
 
@@ -93,6 +135,7 @@ pub(crate) fn describe(peer: Peer, response: &Response) -> String {
     let status = response.status;
 
     let remark = match status {
+        200..=299 if reports_error(response) => ", but its response reports an error",
         300..=399 => ", and redirects are not followed",
         413 => ", so the message is too large for it or for a proxy in front of it",
         503 if response.may_have_reached_upstream() => {
@@ -174,6 +217,36 @@ mod tests {
         }
 
         assert_eq!(Proof::of(&response(503, "Backend fetch failed")), Nothing);
+    }
+
+    #[test]
+    fn a_2xx_that_flags_an_error_acknowledges_nothing() {
+        for body in [
+            r#"{"jsonrpc": "2.0", "error": {"code": 200, "message": "No MUG."}}"#,
+            r#"{"error": "No MUG."}"#,
+            r#"{"error": true}"#,
+            r#"{"errors": [{"message": "No MUG."}], "data": null}"#,
+            r#"{"success": false}"#,
+            r#"{"Success": "False"}"#,
+            r#"{"ok": 0, "erpReference": null}"#,
+        ] {
+            assert_eq!(
+                Proof::of(&response(200, body)),
+                Proof::ReportsError,
+                "{body}"
+            );
+        }
+
+        for body in [
+            r#"{"error": null, "errors": [], "success": true}"#,
+            r#"{"error": "", "errors": {}, "ok": 1}"#,
+            r#"{"error": false, "errors": 0, "success": null}"#,
+            r#"{"result": {"error": "only an echo"}}"#,
+            r#"{"erpReference": "SO-1", "errors": ["The email wasn't sent."]}"#,
+            "error",
+        ] {
+            assert_eq!(Proof::of(&response(200, body)), Acknowledged, "{body}");
+        }
     }
 
     #[test]

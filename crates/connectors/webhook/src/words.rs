@@ -65,7 +65,8 @@ fn reason(object: &Json) -> Option<String> {
         .find_map(|name| in_json(field(object, name)?))
 }
 
-fn field<'a>(object: &'a Json, wanted: &str) -> Option<&'a Json> {
+/// The field with this name, in any case.
+pub(crate) fn field<'a>(object: &'a Json, wanted: &str) -> Option<&'a Json> {
     let mut fields = object.as_object()?.iter();
     let (_, value) = fields.find(|(name, _)| name.eq_ignore_ascii_case(wanted))?;
     Some(value)

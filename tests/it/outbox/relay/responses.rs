@@ -456,3 +456,48 @@ async fn a_response_that_repeats_a_long_order_still_gives_its_number(world: Worl
     let (_, accepted) = trade.sell(&[Step::Respond(200, response.leak())]).await;
     assert_eq!(accepted["erp"]["erpReference"], "SO-7");
 }
+
+#[db_test(either)]
+async fn a_2xx_that_reports_an_error_needs_an_operator(world: World) {
+    const FAILED: Step = Step::Respond(200, r#"{"error":{"message":"There is no product MUG."}}"#);
+    const STORED: Step = Step::AcceptWith(r#"{"error":null,"errors":[],"success":true}"#);
+
+    for mode in ["lookup", "hold", "resend"] {
+        let trade = Trade::new(&world, mode);
+
+        let (order_id, export) = trade.sell(&[FAILED]).await;
+        let issue = trade.issue_of(&export).await.expect(mode);
+        assert_eq!(issue["code"], "outcome_unknown", "{mode}");
+        let detail = issue["detail"].as_str().expect("a text");
+        assert!(detail.contains("There is no product MUG."), "{detail}");
+        assert_eq!(trade.posts(), 1, "{mode}");
+
+        trade.erp.script(&[STORED]);
+        let retry = format!("/v1/operations/{}/retry", id_of(&export));
+        let export = trade.submit(&retry, json!({})).await;
+        assert_eq!(export["status"], "succeeded", "{mode}");
+
+        let payment =
+            json!({"orderId": order_id, "amount": 1, "currency": "EUR", "method": "card"});
+        for (response, status) in [
+            (STORED, "succeeded"),
+            (Step::Respond(200, r#"{"success":false}"#), "unresolved"),
+        ] {
+            trade.erp.script(&[response]);
+            let paid = trade.submit("/v1/payments", payment.clone()).await;
+            assert_eq!(paid["status"], status, "{mode}");
+        }
+        assert_eq!(world.count("connections WHERE failures > 0"), 0, "{mode}");
+    }
+}
+
+#[db_test(either)]
+async fn a_lookup_that_reports_an_error_finds_nothing(world: World) {
+    let trade = Trade::new(&world, "lookup");
+    let failed = Step::Respond(200, r#"{"error":"There is no such order."}"#);
+    trade.erp.script_lookups(&[failed]);
+
+    let (_, export) = trade.sell(&[Step::Cut]).await;
+    assert_eq!(export["status"], "succeeded");
+    assert_eq!((trade.posts(), trade.erp.orders().len()), (2, 1));
+}
