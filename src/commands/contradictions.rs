@@ -141,7 +141,7 @@ fn exceeds_its_rate(order: &Order, line: &OrderLine, tax: &Tax) -> Option<bool> 
     let limit = sum([
         expected.checked_mul(Decimal::TWO),
         Some(order.minor_unit()),
-        rounding_of_units(order, line),
+        rounding_of_units(line, order.minor_unit()),
     ])?;
     Some(tax.amount?.abs() > limit)
 }
@@ -155,14 +155,16 @@ fn included_tax_differs(order: &Order) -> Option<bool> {
         return None;
     }
 
+    let step = rounding_step(order, stated);
     let mut of_lines = Decimal::ZERO;
-    let mut tolerance = tolerance_of_sum(order.minor_unit(), order.items.len());
+    let mut tolerance = tolerance_of_sum(step, order.items.len());
     for line in &order.items {
+        if !line.taxes.is_empty() {
+            tolerance = tolerance.checked_add(rounding_of_units(line, step)?)?;
+        }
+
         let amount = match line.taxes.as_slice() {
-            [tax] if tax.amount.is_none() => {
-                tolerance = tolerance.checked_add(rounding_of_units(order, line)?)?;
-                amount_by_rate(order, line, tax)?
-            }
+            [tax] if tax.amount.is_none() => amount_by_rate(order, line, tax)?,
             // Several rates don't say whether one tax applies to another, so only amounts count.
             taxes => sum(taxes.iter().map(|tax| tax.amount))?,
         };
@@ -170,6 +172,20 @@ fn included_tax_differs(order: &Order) -> Option<bool> {
     }
 
     Some(stated.checked_sub(of_lines)?.abs() > tolerance)
+}
+
+/// The coarsest step to which the shop may have rounded its total tax: a whole unit as in Hungary or
+/// India, five hundredths as in Switzerland, or the currency's minor unit.
+fn rounding_step(order: &Order, tax: Decimal) -> Decimal {
+    // A total of zero is a multiple of every step, and far more often a tax that was left out.
+    if tax.is_zero() {
+        return order.minor_unit();
+    }
+
+    [Decimal::ONE, Decimal::new(5, 2)]
+        .into_iter()
+        .find(|step| (tax % step).is_zero())
+        .unwrap_or_else(|| order.minor_unit())
 }
 
 /// What the rate of `tax` gives if the line has no other tax.
@@ -188,9 +204,9 @@ fn amount_by_rate(order: &Order, line: &OrderLine, tax: &Tax) -> Option<Decimal>
     total.checked_mul(rate)?.checked_div(percent_in_total)
 }
 
-/// How far a line's tax moves if the shop rounds it for each unit.
-fn rounding_of_units(order: &Order, line: &OrderLine) -> Option<Decimal> {
-    Some(units_of(line)? * order.minor_unit() / Decimal::TWO)
+/// How far a line's tax moves if the shop rounds it to `step` for each unit.
+fn rounding_of_units(line: &OrderLine, step: Decimal) -> Option<Decimal> {
+    Some(units_of(line)? * step / Decimal::TWO)
 }
 
 /// How many times a line has the quantity that its `unitPrice` refers to.

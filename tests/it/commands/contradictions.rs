@@ -108,6 +108,37 @@ async fn an_order_is_refused_only_if_it_contradicts_itself(world: World) {
 }
 
 #[db_test(either)]
+async fn the_total_tax_may_be_rounded_as_the_shop_states_it(world: World) {
+    let line = |qty: u32, total: &str, rate: &str, tax: Option<&str>| json!({"sku": "MUG", "qty": qty, "total": total, "taxes": [{"rate": rate, "amount": tax}]});
+    let in_forints = [("4990", "1061"), ("2990", "636"), ("1490", "317")]
+        .map(|(total, tax)| line(1, total, "27", Some(tax)));
+
+    // The currency, the lines, a total tax that rounding explains, and one that it doesn't.
+    #[rustfmt::skip]
+    let rows = [
+        ("HUF", json!([line(1, "4990", "27", None)]), "1061", "1063"),
+        ("HUF", json!(in_forints), "2013", "2000"),
+        ("TWD", json!([line(1, "990", "5", None)]), "47", "50"),
+        ("INR", json!([line(1, "999", "18", Some("152.39"))]), "152", "152.11"),
+        ("CHF", json!([line(1, "59", "8.1", None)]), "4.40", "4.30"),
+        ("EUR", json!([line(100, "99", "19", Some("15.81"))]), "16", "0"),
+        ("EUR", json!([line(12, "11.88", "19", Some("1.90"))]), "1.92", "1.99"),
+        ("EUR", json!([line(1, "1.19", "19", Some("0.19"))]), "0.20", "0"),
+    ];
+
+    let shop = client(&world);
+    for (currency, items, rounded, wrong) in rows {
+        for (tax, field) in [(rounded, None), (wrong, Some("/totals/tax"))] {
+            let mut order = gross(&items, Some(tax));
+            order["currency"] = json!(currency);
+
+            let response = shop.post("/v1/orders", &new_key(), &order).await;
+            assert_eq!(fields(&response), Vec::from_iter(field), "{order}");
+        }
+    }
+}
+
+#[db_test(either)]
 async fn every_business_time_must_be_possible(world: World) {
     let shop = client(&world);
     put(&shop, "o", "If-None-Match", &with(&json!({})))
