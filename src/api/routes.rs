@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use actix_web::http::Method;
-use actix_web::http::header::{ALLOW, CACHE_CONTROL, HeaderValue};
+use actix_web::http::header::{ALLOW, CACHE_CONTROL, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use actix_web::middleware::DefaultHeaders;
 use actix_web::{FromRequest, Handler, HttpRequest, HttpResponse, Responder, Route, guard, web};
 use utoipa::OpenApi;
@@ -14,6 +14,8 @@ use super::{
     cancellations, check_requests, checks, connections, docs, health, history, issues, messages,
     openapi, operations, orders, payments, policy, refunds, reservations, shipments, shops, stock,
 };
+use crate::commands::Command;
+use crate::commands::put_order::PutOrder;
 use crate::problem::{Code, Problem};
 
 /// Gives each handler to both the router and the spec. They take its method and path from its
@@ -105,12 +107,17 @@ pub fn configure(config: &mut web::ServiceConfig) {
         let allow = allow_header(&endpoints);
         let fallback =
             move |request: HttpRequest| std::future::ready(method_not_allowed(&request, &allow));
-        let mut resource = web::resource(path).default_service(web::to(fallback));
+        let mut resource = web::resource(&path).default_service(web::to(fallback));
 
         let serves = |method| endpoints.iter().any(|endpoint| endpoint.method == method);
-        if serves(Method::POST) && serves(Method::GET) {
-            let redirected = web::get().guard(guard::fn_guard(may_be_redirected_post));
-            resource = resource.route(redirected.to(reject_redirected_post));
+        if serves(Method::GET) && (serves(Method::POST) || serves(Method::PUT)) {
+            let mut redirected = web::get().guard(guard::fn_guard(may_be_redirected_command));
+
+            // Many clients send a key with every request, and must still be able to read an order.
+            if path == PutOrder::SPEC.route {
+                redirected = redirected.guard(guard::fn_guard(has_precondition_of_put));
+            }
+            resource = resource.route(redirected.to(reject_redirected_command));
         }
 
         let resource = endpoints.into_iter().fold(resource, |resource, endpoint| {
@@ -181,18 +188,23 @@ fn method_not_allowed(request: &HttpRequest, allow: &str) -> HttpResponse {
     response
 }
 
-/// After a 301 or 302, most clients turn a POST into a GET. It keeps its `Idempotency-Key`, but may
-/// lose its `Content-Type`. No command has a query.
-fn may_be_redirected_post(request: &guard::GuardContext<'_>) -> bool {
+/// After a 301 or 302, most clients turn a POST into a GET, and some a PUT too. It keeps its
+/// `Idempotency-Key`, but may lose its `Content-Type`. No command has a query.
+fn may_be_redirected_command(request: &guard::GuardContext<'_>) -> bool {
     let head = request.head();
     head.headers().contains_key("idempotency-key") && head.uri.query().is_none_or(str::is_empty)
 }
 
-/// The shop would take the 200 of a list for the success of its command.
-async fn reject_redirected_post() -> Result<HttpResponse, ApiError> {
-    let detail = "This GET has an Idempotency-Key, so a redirect may have turned a POST into it. \
-        Nothing was created: send the POST to the final URL. To read the list, omit that header or \
-        add a parameter such as 'limit'.";
+/// A read revalidates with an `ETag`, so it has no use for `If-Match` or `If-None-Match: *`.
+fn has_precondition_of_put(request: &guard::GuardContext<'_>) -> bool {
+    let headers = request.head().headers();
+    headers.contains_key(IF_MATCH) || headers.get(IF_NONE_MATCH).is_some_and(|tag| tag == "*")
+}
+
+/// The shop would take the 200 of a read for the success of its command.
+async fn reject_redirected_command() -> Result<HttpResponse, ApiError> {
+    let detail = "This GET has an Idempotency-Key, so a redirect may have turned a POST or PUT into \
+        it. Nothing was changed: send the command to the final URL. To read, omit that header.";
     Err(Problem::new(Code::InvalidParameter, detail).into())
 }
 

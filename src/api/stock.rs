@@ -191,7 +191,7 @@ command_schemas! {
 
 error_responses! {
     PutStockErrors = Command + [StockBelowReserved];
-    GetStockErrors = Read + [Forbidden, MalformedRequest, SkuNotFound];
+    GetStockErrors = Read + [Forbidden, MalformedRequest, InvalidParameter, SkuNotFound];
     ListStockErrors = Read + [Forbidden, InvalidParameter];
 }
 

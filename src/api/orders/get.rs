@@ -87,7 +87,7 @@ pub(crate) async fn get_order(reader: Reader) -> Result<HttpResponse, ApiError> 
 }
 
 error_responses! {
-    GetOrderErrors = Read + [Forbidden, MalformedRequest, OrderNotFound];
+    GetOrderErrors = Read + [Forbidden, MalformedRequest, InvalidParameter, OrderNotFound];
 }
 
 struct OrderSchema;

@@ -401,3 +401,33 @@ async fn a_post_that_a_redirect_has_turned_into_a_get_is_refused(world: World) {
         assert_eq!(send(request).await.status, status, "{path} {key}");
     }
 }
+
+#[db_test(either)]
+async fn a_put_that_a_redirect_has_turned_into_a_get_is_refused(world: World) {
+    const KEY: (&str, &str) = ("Idempotency-Key", "edit-1");
+
+    let scopes = ["orders:write", "orders:read", "stock:write", "stock:read"];
+    let shop = world.caller("acme", "shop", &scopes);
+    let created = shop.post("/v1/orders", "o", &smallest()).await.expect(201);
+    let order = created.header("location").expect("it was created");
+    let level = serde_json::json!({"onHand": 9});
+    send(shop.command(Method::PUT, "/v1/stock/MUG", "s", &level)).await;
+
+    for (path, headers, status) in [
+        (order, &[KEY, ("If-Match", "*")][..], 400),
+        (order, &[KEY, ("If-Match", "\"1\"")], 400),
+        (order, &[KEY, ("If-None-Match", "*")], 400),
+        (order, &[KEY, ("If-None-Match", "\"0\"")], 200),
+        (order, &[KEY], 200),
+        ("/v1/stock/MUG", &[KEY], 400),
+        ("/v1/stock/MUG", &[], 200),
+        ("/v1/stock", &[KEY], 400),
+        ("/v1/stock?limit=10", &[KEY], 200),
+    ] {
+        let mut request = shop.request(Method::GET, path);
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        assert_eq!(send(request).await.status, status, "{path} {headers:?}");
+    }
+}

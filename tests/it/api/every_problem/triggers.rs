@@ -127,6 +127,15 @@ impl Working {
                 };
                 ask(caller, &call, &names, Some(KEY)).await
             }
+            // The read of a single resource looks like a PUT that was redirected.
+            Code::InvalidParameter if self.operation.path.ends_with('}') => {
+                send(
+                    usual()
+                        .header("Idempotency-Key", KEY)
+                        .header("If-Match", "*"),
+                )
+                .await
+            }
             Code::InvalidParameter => {
                 caller
                     .get(&format!("{}?limit=0", filled(self.call.path, &self.names)))
