@@ -19,8 +19,8 @@ use crate::outcome::shortened;
 /// Stands in place of a secret.
 const PLACEHOLDER: &str = "[redacted]";
 
-/// A shorter value is left alone, because it also occurs by chance. Replacing the password `odoo`
-/// would garble `odoo.exceptions.UserError`.
+/// A shorter text also occurs by chance, so it's replaced only where it [stands alone](stands_alone).
+/// Replacing the password `odoo` everywhere would garble `odoo.exceptions.UserError`.
 const MIN_LENGTH: usize = 8;
 
 /// Finds secrets in a text, in a time that is linear in the text's length, however many secrets
@@ -52,13 +52,9 @@ impl Redactor {
     }
 
     /// Replaces each secret in `text` with `[redacted]`, even if it's URL-encoded, escaped for JSON
-    /// or HTML, or inside the Base64 of a login. Values below eight bytes are not replaced.
+    /// or HTML, or inside the Base64 of a login.
     #[must_use]
     pub fn redact(&self, text: &str) -> String {
-        if text.len() < MIN_LENGTH {
-            return text.to_owned();
-        }
-
         // Encoders disagree about which characters they escape, so the text is unescaped instead of
         // the secrets being escaped. It is searched as it is too, for a secret with a `%` in it.
         let unescaped = Unescaped::of(text);
@@ -101,12 +97,10 @@ struct SecretList {
 
 impl SecretList {
     fn new(secrets: impl IntoIterator<Item = String>) -> Arc<SecretList> {
-        let long_enough = secrets
-            .into_iter()
-            .filter(|secret| secret.len() >= MIN_LENGTH);
+        let secrets = secrets.into_iter().filter(|secret| !secret.is_empty());
 
         Arc::new(SecretList {
-            secrets: long_enough.collect(),
+            secrets: secrets.collect(),
             automaton: OnceLock::new(),
         })
     }
@@ -124,8 +118,23 @@ impl SecretList {
         });
 
         let matches = automaton.find_overlapping_iter(text);
-        matches.map(|found| found.range()).collect()
+        matches
+            .map(|found| found.range())
+            .filter(|place| place.len() >= MIN_LENGTH || stands_alone(text, place))
+            .collect()
     }
+}
+
+/// Whether this place in `text` is no part of a longer word, or of a dotted name.
+fn stands_alone(text: &[u8], place: &Range<usize>) -> bool {
+    fn goes_on<'a>(mut neighbours: impl Iterator<Item = &'a u8>) -> bool {
+        match neighbours.next() {
+            Some(b'.') => neighbours.next().is_some_and(u8::is_ascii_alphanumeric),
+            next => next.is_some_and(u8::is_ascii_alphanumeric),
+        }
+    }
+
+    !goes_on(text[..place.start].iter().rev()) && !goes_on(text[place.end..].iter())
 }
 
 /// A text whose URL escapes (`%2F`), JSON escapes (`\/`, `\u002f`) and HTML character references
@@ -215,7 +224,7 @@ fn from_hex<const LENGTH: usize>(digits: &[u8]) -> Option<[u8; LENGTH]> {
 /// an ordinary word in its path. Of `https://hooks.example/orders/7f3k9q2m?code=4f9c2e71`, those are
 /// `7f3k9q2m` and `4f9c2e71`.
 fn tokens_in(url: &Url) -> Vec<String> {
-    let mut tokens: Vec<&str> = url.password().into_iter().collect();
+    let mut tokens = Vec::new();
 
     // A query can be nothing but a token, without a name.
     let parameters = url.query().unwrap_or_default().split('&');
@@ -227,6 +236,10 @@ fn tokens_in(url: &Url) -> Vec<String> {
         // Some platforms spread a token over several segments, each too short to count.
         tokens.push(url.path());
     }
+
+    // Nothing but its length tells a token from a value such as `v=2`. A password is always one.
+    tokens.retain(|token| token.len() >= MIN_LENGTH);
+    tokens.extend(url.password());
 
     // A framework may quote the URL as it has arrived, or decoded.
     let both_spellings = |token: &str| {
@@ -255,7 +268,12 @@ fn secret_parts(value: &str) -> Vec<String> {
     let mut parts = vec![value, token, login.as_str()];
     parts.extend(value.strip_prefix("whsec_"));
     if let Some((user, password)) = login.split_once(':') {
-        parts.extend([user, password]);
+        parts.push(password);
+
+        // A short name such as `admin` is no secret, unlike the key in WooCommerce's `key:secret`.
+        if user.len() >= MIN_LENGTH || password.is_empty() {
+            parts.push(user);
+        }
     }
 
     parts.sort_unstable();
@@ -294,7 +312,9 @@ fn base64_forms_of(secret: &str) -> Vec<String> {
         let encoded = STANDARD_NO_PAD.encode(&shifted);
         let start = (bytes_before * 8).div_ceil(6);
         let end = shifted.len() * 8 / 6;
-        forms.push(encoded[start..end].to_owned());
+        if end >= start + MIN_LENGTH {
+            forms.push(encoded[start..end].to_owned());
+        }
     }
     forms
 }
@@ -370,6 +390,17 @@ mod tests {
                 "odoo.exceptions.UserError",
                 "odoo.exceptions.UserError",
             ),
+            ("k7Qx2mZ", "k7Qx2mZ", "[redacted]"),
+            ("k7Qx2mZ", "bad key k7Qx2mZ.", "bad key [redacted]."),
+            (
+                "Bearer k7",
+                r#"{"x-api-key":"k7"}"#,
+                r#"{"x-api-key":"[redacted]"}"#,
+            ),
+            ("a/b", "?key=a%2Fb&v=2", "?key=[redacted]&v=2"),
+            ("admin:pw", "admin sent pw", "admin sent [redacted]"),
+            ("a:b", "Basic YTpi", "Basic [redacted]"),
+            ("key", "monkey keys", "monkey keys"),
             ("", "ľ 😀 %", "ľ 😀 %"),
         ] {
             assert_eq!(redactor_of(secret).redact(text), expected, "{secret}");
@@ -398,6 +429,11 @@ mod tests {
                 "https://erp.example/integrations/7f3k9q2m",
                 "integrations has no hook 7f3k9q2m",
                 "integrations has no hook [redacted]",
+            ),
+            (
+                "https://shop:pw@erp.example/orders?v=2",
+                "pw is wrong in version 2",
+                "[redacted] is wrong in version 2",
             ),
             (
                 "https://erp.example/api/v1/orders",
