@@ -212,8 +212,8 @@ catalogue! {
          idempotency key, because this response is stored.";
     DuplicateShipment: 409, No, Stored,
         "The order already has a shipment with this externalShipmentId",
-        "No action is needed: see the shipment in 'links'. If this is a separate shipment, give \
-         it a different externalShipmentId.";
+        "If 'details' lists no differences, no action is needed. Otherwise, change the tracking \
+         data with PUT /v1/shipments, or give a separate shipment another externalShipmentId.";
     ShippedTooMuch: 409, No, Stored,
         "The shipment doesn't match the order's open items",
         "Report no more than the open quantities in 'details'. Resend with a new idempotency key, \
@@ -334,7 +334,7 @@ pub struct Problem {
     /// What went wrong with this request. Never contains internal errors, SQL, file paths or
     /// personal data.
     pub detail: String,
-    /// The validation errors, or the fields that differ in a key conflict or a duplicate order.
+    /// The validation errors, or the fields that differ in a key conflict or a duplicate.
     pub details: Vec<Violation>,
     /// The order concerned, if any.
     pub order_id: Option<OrderId>,

@@ -37,9 +37,9 @@ use crate::problem::{Code, Links};
 /// connected, the operation completes once the shop has been notified.
 ///
 /// Identify the order by `orderId` or `reference`. `externalShipmentId` is permanently unique per
-/// order, regardless of the idempotency key. If the service has already recorded the shipment from
-/// the ERP's sales order report, the request returns `DuplicateShipment` and you don't need to do
-/// anything.
+/// order, regardless of the idempotency key. If the service already has the shipment, perhaps from
+/// the ERP's sales order report, the request returns `DuplicateShipment`. You need to act only if
+/// `details` lists fields that differ, such as a new tracking number.
 ///
 /// If the shipment contains more than is left to ship, the request returns `ShippedTooMuch`, and
 /// `details` lists the affected lines. You also get this error if this is the order's 100th

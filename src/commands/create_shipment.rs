@@ -7,6 +7,7 @@ use model::json::Json;
 use model::order::MAX_LINES;
 use model::shipment::{Carrier, MAX_SHIPMENT_NAME, ShippedLine, TrackingNumber, TrackingUrl};
 
+use super::duplicate::Duplicate;
 use super::from_shop::Reportable;
 use super::named_order::{self, MAX_REFERENCE};
 use super::{Command, Method, Spec, cause, contradictions};
@@ -15,10 +16,10 @@ use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::orders::rows::order::{Fulfilment, OrderRow};
+use crate::orders::rows::order::{self, Fulfilment, OrderRow};
 use crate::orders::rows::shipment::{self, ShipmentRow};
 use crate::orders::{Update, erase, lifecycle, stored_ledger};
-use crate::problem::{Code, Links, Problem};
+use crate::problem::{Code, Problem};
 
 /// The limit per order, because every read of an order loads all its shipments.
 const MAX_SHIPMENTS: usize = 100;
@@ -178,14 +179,30 @@ impl CreateShipment {
         let Some(existing) = existing else {
             return Ok(());
         };
-        let detail = "A shipment with this externalShipmentId was already recorded with a \
-                      different idempotency key.";
-        let problem = Problem::about_order(Code::DuplicateShipment, detail, &order.order_id);
-        let links: Links = problem
-            .links
-            .clone()
-            .with("shipment", shipment_path(&existing.shipment_id));
-        Err(Problem { links, ..problem }.into())
+
+        // Without `last`, the quantities have decided whether it finished the order.
+        let mut stored: shipment::Shipment = order::read(&existing.document)?;
+        let is_newest = known
+            .last()
+            .is_some_and(|newest| newest.shipment_id == existing.shipment_id);
+        stored
+            .last
+            .get_or_insert(is_newest && order.fulfilment == Fulfilment::Shipped);
+
+        let duplicate = Duplicate {
+            code: Code::DuplicateShipment,
+            subject: "A shipment with this externalShipmentId",
+            link: ("shipment", shipment_path(&existing.shipment_id)),
+            stored: &stored,
+            remedy: |field| match field {
+                "items" | "last" => {
+                    "It can't be changed. Report further goods with another externalShipmentId."
+                }
+                _ => "To change it, call PUT /v1/shipments.",
+            },
+        };
+        let sent = erase::admitted(order, self.0.clone().of_order(&order.order_id));
+        Err(duplicate.problem(&order.order_id, &sent).into())
     }
 
     /// The shipment with its items filled in, and whether nothing is left to ship after it.

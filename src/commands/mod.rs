@@ -31,6 +31,7 @@ pub mod create_refund;
 pub(crate) mod create_reservation;
 pub(crate) mod create_reversal;
 pub mod create_shipment;
+mod duplicate;
 pub mod from_shop;
 pub mod fulfil_order;
 pub mod hold_order;

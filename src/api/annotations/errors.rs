@@ -292,8 +292,8 @@ fn problem_schema(detail: Ref) -> ObjectBuilder {
     let trace_id = "The W3C trace ID of the request that first received this error. It also \
                     appears in the server log.";
     let details = ArrayBuilder::new().items(detail).description(Some(
-        "Every validation error in the body or query. For an idempotency key conflict, this lists \
-         the fields that differ from the original request.",
+        "Every validation error in the body or query. For an idempotency key conflict or a \
+         duplicate, this lists the fields that differ from the original.",
     ));
     let required = [
         (
@@ -355,8 +355,8 @@ fn detail_schema() -> ObjectBuilder {
     let pointer = "A JSON Pointer (RFC 6901) to the field or query parameter. An empty pointer \
                    refers to the whole request.";
     let codes = format!(
-        "A stable code for the rule that was violated. For an idempotency key conflict, the code \
-         is Differs. The codes for request bodies are: {}.",
+        "A stable code for the rule that was violated. For an idempotency key conflict or a \
+         duplicate, the code is Differs. The codes for request bodies are: {}.",
         code::ALL.join(", ")
     );
     let fields = [

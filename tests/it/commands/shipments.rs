@@ -391,3 +391,55 @@ async fn a_shipment_is_visible_only_to_its_tenant_and_scope(world: World) {
         "OrderNotFound"
     );
 }
+
+#[db_test(either)]
+async fn a_duplicate_lists_the_fields_that_differ(world: World) {
+    let (warehouse, order_id) = (warehouse(&world), order(&world).await);
+    let (two, half) = (
+        json!({"lineId": "a", "qty": 2}),
+        json!({"lineId": "b", "qty": "0.50"}),
+    );
+    let first = json!({"orderId": order_id, "externalShipmentId": "OUT/1", "carrier": "DHL", "trackingNumber": "VOID"});
+    warehouse
+        .post("/v1/shipments", "first", &first)
+        .await
+        .expect(201);
+
+    // A field, its value in the second report, and a word of the remedy if it differs.
+    for (key, (field, value, remedy)) in [
+        ("trackingNumber", json!("VOID"), None),
+        ("trackingNumber", Value::Null, None),
+        ("items", json!([half, two]), None),
+        ("last", json!(true), None),
+        ("trackingNumber", json!("NEW"), Some("PUT /v1/shipments")),
+        (
+            "trackingUrl",
+            json!("https://dhl.example/NEW"),
+            Some("PUT /v1/shipments"),
+        ),
+        ("items", json!([two]), Some("externalShipmentId")),
+        ("last", json!(false), Some("externalShipmentId")),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let mut again = first.clone();
+        again[field] = value;
+        let response = warehouse
+            .post("/v1/shipments", &key.to_string(), &again)
+            .await;
+        assert_eq!(response.error(), "DuplicateShipment");
+
+        let details = response.json()["details"].clone();
+        let Some(remedy) = remedy else {
+            assert_eq!(details, Value::Null, "{again}");
+            continue;
+        };
+        assert_eq!(details.as_array().map(Vec::len), Some(1), "{details}");
+        assert_eq!(details[0]["pointer"], format!("/{field}"));
+        assert!(
+            details[0]["message"].to_string().contains(remedy),
+            "{details}"
+        );
+    }
+}
