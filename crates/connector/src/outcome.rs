@@ -197,9 +197,9 @@ pub enum Failure {
     /// is a duplicate or a lock. Another copy can find out, once the lock is gone.
     #[error("{0}")]
     Contended(String),
-    /// The shop may have reported this money before a restore, and no lookup can tell.
+    /// The shop may have reported this order or money before a restore, and no lookup can tell.
     #[error(
-        "the database was restored from a backup, and the ERP may have received this money before then, so an operator has to check"
+        "the database was restored from a backup, and the ERP may have received this before then, so an operator has to check"
     )]
     MayPredateRestore,
     /// The request may have had its effect.

@@ -30,6 +30,17 @@ const MAX_REFERENCE: usize = 255;
 /// or a proxy.
 const STALL: Duration = Duration::from_secs(5);
 
+/// What its own date says about whether a shop has resent an order or money after a restore.
+#[derive(Clone, Copy)]
+pub(super) enum Dating {
+    /// It may be a copy.
+    BeforeRestore,
+    /// It has no date.
+    Undated,
+    /// It's certainly new, or the message is about something else.
+    AfterRestore,
+}
+
 /// Looks up and sends messages at one destination. A transport never retries, and each of its
 /// requests ends by `deadline`.
 pub(super) trait Transport: Sync {
@@ -78,14 +89,10 @@ pub(super) trait Transport: Sync {
         false
     }
 
-    /// Whether the message is about money that a shop may have reported once before a restore.
-    /// `after_restore` is the time during which shops resend what the restore has lost.
-    fn may_repeat_lost_money(
-        &self,
-        _message: &Self::Message,
-        _after_restore: Range<Timestamp>,
-    ) -> bool {
-        false
+    /// How the order or the money in the message is dated. `after_restore` is the time during which
+    /// shops resend what a restore has lost.
+    fn dating(&self, _message: &Self::Message, _after_restore: Range<Timestamp>) -> Dating {
+        Dating::AfterRestore
     }
 
     /// Sends the message once.
@@ -629,24 +636,24 @@ impl<T: Transport> Attempt<'_, T> {
             Verification::LookupThenSend | Verification::LookupAndWait => {
                 self.leased.lease.started_at < end
             }
-            // The doubt may cost an operator's time, so it's limited to the money that it fits.
+            // The doubt may cost an operator's time, so it's limited to the messages that it fits.
             Verification::LookupIfListed | Verification::Manual => {
-                self.may_have_had_order()
-                    && self
-                        .transport
-                        .may_repeat_lost_money(&self.message, restored_at..end)
+                self.may_be_copy(self.transport.dating(&self.message, restored_at..end))
             }
         }
     }
 
-    /// Whether the ERP may have had the message's order before the restore.
-    fn may_have_had_order(&self) -> bool {
-        match self.leased.connection.order_at_restore {
-            OrderAtRestore::New => false,
-            // Unless the receiver serves lookups, as a health check needs, nothing was looked up
-            // before the export. Its 2xx may then have acknowledged a duplicate.
-            OrderAtRestore::Backdated => !self.transport.can_check_health(),
-            OrderAtRestore::MayBeInErp => true,
+    /// Whether the ERP may have got this order or money before the restore.
+    fn may_be_copy(&self, dating: Dating) -> bool {
+        match (dating, self.leased.connection.order_at_restore) {
+            (Dating::AfterRestore, _) | (Dating::Undated, OrderAtRestore::New) => false,
+            (_, OrderAtRestore::MayBeInErp) => true,
+
+            // Unless the receiver serves lookups, as a health check needs, nothing shows that it
+            // lacked the order. Its 2xx to the export may have acknowledged a duplicate.
+            (Dating::BeforeRestore, _) | (Dating::Undated, OrderAtRestore::Backdated) => {
+                !self.transport.can_check_health()
+            }
         }
     }
 

@@ -12,7 +12,7 @@ use crate::connections::connection::outcome::{Confirmation, Failure, Receipt};
 use crate::connections::connectors::{self, Gateways};
 use crate::db::Timestamp;
 use crate::outbox::Leased;
-use crate::outbox::relay::deliver::Transport;
+use crate::outbox::relay::deliver::{Dating, Transport};
 use crate::outbox::relay::policy::DeliveryPolicy;
 
 pub(in crate::outbox::relay) struct ToErp {
@@ -88,19 +88,27 @@ impl Transport for ToErp {
         self.gateway.verification(MessageType::OrderCreated) == Verification::LookupAndWait
     }
 
-    fn may_repeat_lost_money(&self, message: &Outgoing, after_restore: Range<Timestamp>) -> bool {
+    fn dating(&self, message: &Outgoing, after_restore: Range<Timestamp>) -> Dating {
         let content = &message.content;
-        let moved_at = match message.message_type {
+        let date = match message.message_type {
+            MessageType::OrderCreated | MessageType::OrderReplaced => {
+                content.order.as_ref().and_then(|one| one.placed_at)
+            }
             MessageType::PaymentReceived => content.payment.as_ref().and_then(|one| one.paid_at),
             MessageType::RefundCreated => content.refund.as_ref().and_then(|one| one.refunded_at),
             MessageType::PaymentReversed => {
                 content.reversal.as_ref().and_then(|one| one.reversed_at)
             }
-            _ => return false,
+            _ => return Dating::AfterRestore,
         };
 
         let may_be_resent = content.occurred_at.is_none_or(|at| at < after_restore.end);
-        may_be_resent && moved_at.is_none_or(|at| at < after_restore.start)
+        match date {
+            _ if !may_be_resent => Dating::AfterRestore,
+            None => Dating::Undated,
+            Some(date) if date < after_restore.start => Dating::BeforeRestore,
+            Some(_) => Dating::AfterRestore,
+        }
     }
 
     async fn send(&self, message: &Outgoing, deadline: Instant) -> Result<Receipt, Failure> {

@@ -1,4 +1,4 @@
-//! Money that a shop resends after a restore may be in the ERP already.
+//! An order or money that a shop resends after a restore may be in the ERP already.
 
 use serde_json::{Value, json};
 use support::db_test;
@@ -26,6 +26,19 @@ impl Trade<'_> {
         let response = self.post(&format!("/v1/{kind}"), &body).await;
         self.deliver().await;
         response
+    }
+
+    /// Whether a command's message has needed an operator's retry to succeed.
+    async fn retry_if_doubted(&self, command: &Response) -> bool {
+        let issue = self.issue_of(command).await;
+        if let Some(issue) = &issue {
+            assert_eq!(issue["code"], "outcome_unknown");
+            self.decide(command, "retry", &json!({})).await;
+            self.deliver().await;
+        }
+
+        assert_eq!(self.result_of(command).await, "succeeded");
+        issue.is_some()
     }
 
     /// Goes on with an order that the ERP has had since before a restore, with one payment.
@@ -110,11 +123,19 @@ async fn a_report_a_new_order_or_the_passing_of_time_needs_nobody(world: World) 
 #[db_test(either)]
 async fn only_a_lookup_shows_that_the_erp_lacked_an_order_from_before_a_restore(world: World) {
     let mut trade = Trade::exported(&world, None, &mugs(1)).await;
+    let later = (support::wait::now() + chrono::Days::new(1)).to_rfc3339();
+    let (before, later) = (Some(BEFORE), Some(later.as_str()));
 
-    for (mode, placed_at, is_doubted) in [
-        ("hold", Some(BEFORE), true),
-        ("hold", None, false),
-        ("lookup", Some(BEFORE), false),
+    // The dates of the order and its payment, and whether each of the two needs an operator.
+    for (mode, placed_at, paid_at, expected) in [
+        ("hold", before, None, [true, true]),
+        ("hold", before, later, [true, false]),
+        ("hold", None, before, [false, true]),
+        ("hold", later, before, [false, true]),
+        ("hold", None, None, [false, false]),
+        ("hold", later, later, [false, false]),
+        ("lookup", before, before, [false, false]),
+        ("resend", before, before, [false, false]),
     ] {
         trade.connect(&json!({"unknownOutcome": mode}));
         trade.mark_restored();
@@ -124,11 +145,15 @@ async fn only_a_lookup_shows_that_the_erp_lacked_an_order_from_before_a_restore(
         order["placedAt"] = json!(placed_at);
         let created = trade.post("/v1/orders", &order).await.expect(201);
         trade.order_id = text(&created.json()["orderId"]);
-        trade.deliver().await;
 
-        let command = trade.report("payments", &Value::Null).await;
-        let has_issue = trade.issue_of(&command).await.is_some();
-        assert_eq!(has_issue, is_doubted, "{mode} {placed_at:?}");
-        assert_eq!(trade.result_of(&command).await == "succeeded", !is_doubted);
+        let sent_before = trade.types().len();
+        trade.deliver().await;
+        let is_order_doubted = trade.retry_if_doubted(&created).await;
+        let payment = trade.report("payments", &json!(paid_at)).await;
+        let is_payment_doubted = trade.retry_if_doubted(&payment).await;
+
+        let case = format!("{mode} {placed_at:?} {paid_at:?}");
+        assert_eq!([is_order_doubted, is_payment_doubted], expected, "{case}");
+        assert_eq!(trade.types().len(), sent_before + 2, "{case}");
     }
 }
