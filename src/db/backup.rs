@@ -14,6 +14,9 @@ use super::sqlite::{self, FILE_SUFFIXES, RESTORING_SUFFIX, WalFile, with_suffix}
 use super::{Db, OpenError, Timestamp, identity};
 use crate::config::DatabaseUrl;
 
+/// A restore appends this and the time to the name of the database that it replaces.
+const SET_ASIDE_SUFFIX: &str = ".before-";
+
 /// Why a backup or a restore failed.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
@@ -175,7 +178,7 @@ impl Restore {
         }
         let previous = with_suffix(
             &self.target,
-            &format!(".before-{}", now.format("%Y%m%dT%H%M%SZ")),
+            &format!("{SET_ASIDE_SUFFIX}{}", now.format("%Y%m%dT%H%M%SZ")),
         );
         self.is_swapping = true;
         // The old WAL moves even if its database is lost, or it would corrupt the restored one. The
@@ -221,6 +224,31 @@ impl Drop for Restore {
             self.remove_staged();
         }
     }
+}
+
+/// The files of the databases that restores have replaced, oldest first. None on PostgreSQL.
+///
+/// # Errors
+/// If the database's directory can't be read.
+pub fn set_aside(url: &DatabaseUrl) -> io::Result<Vec<PathBuf>> {
+    let DatabaseUrl::Sqlite(path) = url else {
+        return Ok(Vec::new());
+    };
+    let database = fs::canonicalize(path)?;
+    let prefix = with_suffix(&database, SET_ASIDE_SUFFIX);
+
+    let mut files = Vec::new();
+    for entry in fs::read_dir(database.parent().unwrap_or(&database))? {
+        let file = entry?.path();
+        if file
+            .to_string_lossy()
+            .starts_with(&*prefix.to_string_lossy())
+        {
+            files.push(file);
+        }
+    }
+    files.sort();
+    Ok(files)
 }
 
 fn sqlite_path<'a>(url: &'a DatabaseUrl, advice: &'static str) -> Result<&'a Path, BackupError> {

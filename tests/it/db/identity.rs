@@ -172,7 +172,15 @@ fn a_restore_keeps_revocations_and_erasures() {
         assert_eq!(restored.count("orders WHERE erased_at IS NOT NULL"), 1);
         assert_eq!(restored.count("api_keys WHERE NOT is_revoked"), 0);
         assert_eq!(restored.count("people"), 0);
+        let order_id = restored.rows("SELECT order_id FROM orders")[0]["order_id"].clone();
         drop(restored);
+
+        let order_id = order_id.as_str().unwrap();
+        let erase = [
+            "erase", "--tenant", TENANT, "--order", order_id, "--reason", "Again",
+        ];
+        assert!(run(&url, &erase).contains("live db.sqlite.before-"));
+        assert!(!run(world.database().url(), &erase).contains(".before-"));
 
         // The erasure that had to be repeated has left no trace.
         let printed = run(&url, &["restore", file]);

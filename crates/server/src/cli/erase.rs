@@ -77,6 +77,14 @@ pub(crate) fn run(config: &Config, args: &Erase) -> Result<(), CliError> {
 
     if !args.dry_run && matches!(db, Db::Sqlite(_)) {
         truncate_wal(config)?;
+
+        for file in db::backup::set_aside(&config.database)? {
+            report(format!(
+                "warning: {} is from before a restore, and may still hold the data; delete it \
+                 when you no longer need it",
+                file.display()
+            ));
+        }
     }
     Ok(())
 }
