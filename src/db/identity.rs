@@ -5,11 +5,12 @@ use std::path::Path;
 use diesel::connection::SimpleConnection;
 use diesel::dsl::sql;
 use diesel::prelude::*;
-use diesel::sql_types::{Integer, Text};
+use diesel::sql_types::{Bool, Integer, Text};
 
 use super::backup::BackupError;
 use super::{Db, DbError, OpenError};
 use crate::config::DatabaseUrl;
+use crate::on_db;
 
 /// Tables that every version of the service has had.
 const OUR_TABLES: [&str; 2] = ["api_keys", "claims"];
@@ -27,6 +28,13 @@ const POSTGRES_TABLES: &str = "SELECT relname::text FROM pg_class \
 
 /// SQLite's `application_id` of a file that `backup` has written: "OBAK" in ASCII.
 const BACKUP_ID: i32 = 0x4F42_414B;
+
+/// Creates the table whose comment holds its own OID. The file explains the method.
+const RENEW_RESTORE_MARKER: &str =
+    include_str!("../../migrations/postgres/2027-01-18-000201_restore_marker/up.sql");
+
+const HAS_MOVED_RESTORE_MARKER: &str = "obj_description(to_regclass('restore_marker'), 'pg_class') \
+    IS DISTINCT FROM concat(to_regclass('restore_marker')::oid, ' ', to_regclass('__diesel_schema_migrations')::oid)";
 
 /// Fails if the database has tables, but not those of this service. It changes nothing.
 ///
@@ -87,20 +95,26 @@ pub(super) fn mark_as_backup(path: &Path) -> Result<(), BackupError> {
 }
 
 impl Db {
-    /// Whether this is a file that `backup` has written, and that hasn't been prepared for use.
+    /// Whether this migrated database is a backup that hasn't been prepared for use: a file that
+    /// `backup` has written, or a PostgreSQL database that was loaded from a dump.
     pub fn is_backup(&mut self) -> Result<bool, DbError> {
-        let Db::Sqlite(conn) = self else {
-            return Ok(false);
-        };
-        let id: i32 = sql::<Integer>("PRAGMA application_id").get_result(conn)?;
-        Ok(id == BACKUP_ID)
+        Ok(match self {
+            Db::Sqlite(conn) => {
+                sql::<Integer>("PRAGMA application_id").get_result::<i32>(conn)? == BACKUP_ID
+            }
+            Db::Postgres(postgres) | Db::Citus(postgres) => {
+                diesel::select(sql::<Bool>(HAS_MOVED_RESTORE_MARKER))
+                    .get_result(postgres.connection())?
+            }
+        })
     }
 
     /// Removes the mark of a backup, in the caller's transaction.
     pub fn clear_backup_mark(&mut self) -> Result<(), DbError> {
-        if let Db::Sqlite(conn) = self {
-            conn.batch_execute("PRAGMA application_id = 0")?;
-        }
-        Ok(())
+        let statement = match self {
+            Db::Sqlite(_) => "PRAGMA application_id = 0",
+            Db::Postgres(_) | Db::Citus(_) => RENEW_RESTORE_MARKER,
+        };
+        Ok(on_db!(self, |conn| conn.batch_execute(statement))?)
     }
 }

@@ -7,10 +7,12 @@ any schema change. Indexes are built afterwards, which is much faster.
 import json
 import re
 from datetime import datetime
+from pathlib import Path
 
 from fixtures import Erp, Service, until
 
 TABLES = ("orders", "order_lines", "order_names", "order_checks", "claims", "operations", "outbox", "attempts")
+RESTORE_MARKER = Path(__file__).parents[2] / "migrations/postgres/2027-01-18-000201_restore_marker/up.sql"
 TIME = r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d+)?"
 # A copy came `at` some time. Of its names one kind begins with that time, the other falls all over an index.
 COPIES = """
@@ -106,7 +108,9 @@ class Model:
         ]
         # In the transaction that made a table, and with the least `wal_level`, its rows are written once and not twice.
         script = ["BEGIN;", self.dump("--section=pre-data", "--section=data", *others), "SET search_path = public;"]
-        script += [*inserts, self.dump("--section=post-data"), "COMMIT;", "VACUUM ANALYZE;"]
+        script += [*inserts, self.dump("--section=post-data"), "COMMIT;"]
+        # Otherwise the service would take the copy for a restore, and look up every new order.
+        script += ["SET search_path = public;", RESTORE_MARKER.read_text(), "VACUUM ANALYZE;"]
         self.postgres.query(database, "\n".join(script))
 
     def renamed(self, row):

@@ -46,6 +46,13 @@ fn copy_and_restore(url: &str, home: &Path) -> Database {
         text(&process::run(restored.url(), &["restore", file], &[]));
         return restored;
     }
+    let restored = dump_and_load(url, file);
+    text(&process::run(restored.url(), &["restored"], &[]));
+    restored
+}
+
+/// Copies a PostgreSQL database with PostgreSQL's own tools, through this file.
+fn dump_and_load(url: &str, file: &str) -> Database {
     let programs = support::needs::postgres();
     let restored = Database::empty(Dialect::Postgres);
     let run = |program: &str, url: &str, arguments: &[&str]| {
@@ -63,7 +70,6 @@ fn copy_and_restore(url: &str, home: &Path) -> Database {
         restored.url(),
         &["--quiet", "--set=ON_ERROR_STOP=1", "--file", file],
     );
-    text(&process::run(restored.url(), &["restored"], &[]));
     restored
 }
 
@@ -265,6 +271,37 @@ async fn messages_without_a_lookup_need_attention_after_a_restore(world: World) 
         restored.rows("SELECT DISTINCT status FROM operations"),
         [json!({"status": "unresolved"})]
     );
+}
+
+#[db_test(postgres)]
+async fn a_loaded_dump_is_prepared_by_its_first_start_only(world: World) {
+    create(&shop_with(&world, &FakeErp::start(), "hold"), "1").await;
+    let home = TempDir::new().expect("a directory");
+    let file = home.path().join("dump").display().to_string();
+
+    let doubts_after_start = |database: &Database| {
+        process::Process::serve(database.url(), &[("ORDERS_RELAY", "off")]).terminate();
+        let doubts = database.count("outbox WHERE unknown_since IS NOT NULL");
+        database.execute("UPDATE outbox SET unknown_since = NULL");
+        doubts
+    };
+    assert_eq!(doubts_after_start(world.database()), 0, "a restart");
+
+    let restored = dump_and_load(world.database().url(), &file);
+    assert_eq!(doubts_after_start(&restored), 1, "a restore");
+    assert_eq!(doubts_after_start(&restored), 0, "its second start");
+
+    let restored_again = dump_and_load(restored.url(), &file);
+    assert_eq!(doubts_after_start(&restored_again), 1, "a second restore");
+
+    let moved = dump_and_load(world.database().url(), &file);
+    text(&process::run(
+        moved.url(),
+        &["restored", "--nothing-lost"],
+        &[],
+    ));
+    assert_eq!(doubts_after_start(&moved), 0, "a move");
+    assert_eq!(moved.count("connections WHERE restored_at IS NOT NULL"), 0);
 }
 
 #[test]

@@ -173,6 +173,7 @@ async fn growing_tables_are_analyzed_automatically(world: World) {
             "desk_sessions",
             "people",
             "recipients",
+            "restore_marker",
             "shops",
             "statement_cursors",
             "stock_syncs",

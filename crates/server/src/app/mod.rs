@@ -12,7 +12,7 @@ use futures_util::FutureExt;
 use futures_util::future::try_join;
 use order_service::access::api_key::{KeyError, last_use, session};
 use order_service::api::AppState;
-use order_service::config::{Config, DatabaseUrl};
+use order_service::config::Config;
 use order_service::db::{self, Db, MigrateError, OpenError, Pools, Usage};
 use order_service::outbox::relay::Relay;
 use order_service::telemetry::metrics::{Metrics, PoolConnections, Role};
@@ -238,12 +238,8 @@ fn new_relay(config: &Config, pools: &Pools, metrics: &web::Data<Metrics>) -> Ar
     Arc::new(Relay::new(config, pool, metrics.clone().into_inner()))
 }
 
-/// Prepares a backup that was copied into place without `restore`.
+/// Prepares a backup that was put into place without `restore` or `restored`.
 fn prepare_if_backup(config: &Config) -> Result<(), StartError> {
-    if !matches!(config.database, DatabaseUrl::Sqlite(_)) {
-        return Ok(());
-    }
-
     let mut db = Db::open(&config.database)?;
     if db.is_backup().map_err(StartError::Backup)? {
         let pending = restore::prepare(&mut db).map_err(StartError::Backup)?;

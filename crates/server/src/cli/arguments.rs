@@ -65,11 +65,17 @@ enum Command {
         #[arg(long)]
         with_journal: bool,
     },
-    /// Prepare a restored PostgreSQL database. Run this before you start the service.
+    /// Prepare a restored PostgreSQL database before you start the service.
     ///
     /// Pending messages may have been delivered since the backup was taken, so the service treats
-    /// their outcome as unknown. The command prints the next steps.
-    Restored,
+    /// their outcome as unknown. The command prints the next steps. The service notices a dump by
+    /// itself, but not a snapshot or a point-in-time recovery.
+    Restored {
+        /// The service was stopped before the dump and hasn't run since, so the database has only
+        /// moved. Its pending messages are sent as usual.
+        #[arg(long)]
+        nothing_lost: bool,
+    },
     /// Print a page of the manual, or list the pages.
     Docs {
         /// The page, such as 'runbook', or one of its sections, such as 'runbook#alerts'.
@@ -221,7 +227,7 @@ fn run_with_settings(command: Command) -> Result<ExitCode, CliError> {
         Command::Restore { file, with_journal } => {
             backup::restore(&config.database, &file, with_journal)?;
         }
-        Command::Restored => backup::restored(&config.database)?,
+        Command::Restored { nothing_lost } => backup::restored(&config.database, nothing_lost)?,
         Command::Relay => relay(config)?,
         Command::Erp(command) => return erp::run(&config, command),
         Command::Mail(command) => mail::run(&config, command)?,

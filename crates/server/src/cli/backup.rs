@@ -5,7 +5,7 @@ use std::path::Path;
 
 use order_service::config::DatabaseUrl;
 use order_service::db::backup::{self, Restore};
-use order_service::db::{self, Db};
+use order_service::db::{self, Db, LOCK_WAIT};
 
 use super::{CliError, as_shell_word, printable, report};
 use crate::app;
@@ -100,7 +100,7 @@ fn print_repeated(repeated: &Repeated) {
 }
 
 /// Prepares a PostgreSQL database that was restored with its own tools.
-pub(crate) fn restored(url: &DatabaseUrl) -> Result<(), CliError> {
+pub(crate) fn restored(url: &DatabaseUrl, nothing_lost: bool) -> Result<(), CliError> {
     db::refuse_foreign(url)?;
 
     // Migrating an empty database would make a failed restore look complete.
@@ -108,8 +108,15 @@ pub(crate) fn restored(url: &DatabaseUrl) -> Result<(), CliError> {
         return Err("the database is empty; restore the backup into it first".into());
     }
     app::migrate(url)?;
-    let pending = prepare(&mut Db::open(url)?)?;
+    let mut db = Db::open(url)?;
 
+    if nothing_lost {
+        db.transaction(LOCK_WAIT, Db::clear_backup_mark)?;
+        report(format!("{url} is ready, and isn't treated as restored"));
+        return Ok(());
+    }
+
+    let pending = prepare(&mut db)?;
     report(BY_HAND);
     print_next_steps(pending)
 }

@@ -61,7 +61,9 @@ pub(crate) fn run(config: &Config, args: &Reconcile) -> Result<ExitCode, CliErro
 fn compare(config: &Config, args: &Reconcile) -> Result<Summary, CliError> {
     let mut db = open_existing(config)?;
     if db.is_backup()? {
-        return Err("a backup may be behind the ERP's books; 'restore' it first".into());
+        return Err(
+            "a backup may be behind the ERP's books; 'restore' it first, or run 'restored'".into(),
+        );
     }
 
     let found = connection::find(&mut db, &args.tenant, Destination::Erp)?;
