@@ -46,7 +46,7 @@ model::body! {
     path = "/v1/checks",
     operation_id = "checksRequest",
     tag = "ERP",
-    request_body(content = CheckRequestSchema, example = json!({"references": ["web/1001"]})),
+    request_body(content = CheckRequestSchema, example = json!({"references": ["web/48211"]})),
     responses(
         (status = 202, description = "Checks scheduled.", body = ChecksRequested, example = example),
         RequestChecksErrors,

@@ -92,8 +92,25 @@ pub(crate) fn spec(config: &Config) -> Value {
     for operation in values_mut(&mut spec["paths"]).flat_map(values_mut) {
         document_common_parts(operation, &shared_parameters);
     }
+    allow_new_fields(&mut spec["components"]["schemas"]);
+    allow_new_fields(&mut spec["webhooks"]);
 
     spec
+}
+
+/// Says that an object may gain fields, unless it's closed as those of requests are. That's the
+/// default of JSON Schema, but some generators reject an unknown field without it.
+fn allow_new_fields(schema: &mut Value) {
+    match schema {
+        Value::Object(fields) => {
+            fields.values_mut().for_each(allow_new_fields);
+            if fields.contains_key("properties") {
+                fields.entry("additionalProperties").or_insert(true.into());
+            }
+        }
+        Value::Array(schemas) => schemas.iter_mut().for_each(allow_new_fields),
+        _ => {}
+    }
 }
 
 /// Adds the components that several operations refer to, and the outgoing webhooks.

@@ -151,7 +151,6 @@ pub(crate) async fn create_reversal(
             "reference": "dp_1QK9",
             "amount": "39.90",
             "reason": "Chargeback",
-            "reversedAt": "2026-04-11T09:30:00Z",
         }),
     ),
     responses(

@@ -1,7 +1,7 @@
 #!/bin/sh
-# Checks openapi/openapi.json with tools that are not ours. Redocly lints it. openapi-typescript and
-# openapi-python-client generate clients from it with their defaults, and each client creates and
-# edits the README's order on a service with the sandbox ERP. The tools are installed under target/.
+# Checks openapi/openapi.json with tools that are not ours. Redocly lints it. openapi-typescript,
+# @hey-api/openapi-ts and openapi-python-client generate clients from it with their defaults, and each
+# client works on an order in a service with the sandbox ERP. The tools are installed under target/.
 #
 # PROGRAM names a service that is already built.
 
@@ -37,7 +37,9 @@ install_tools() {
 {
   "private": true,
   "engines": { "node": ">=26" },
+  "type": "module",
   "dependencies": {
+    "@hey-api/openapi-ts": "0.99.0",
     "@redocly/cli": "2.98.0",
     "openapi-fetch": "0.17.0",
     "openapi-typescript": "7.13.0",
@@ -53,8 +55,17 @@ PACKAGE
 
 generate_clients() {
     "$bin/openapi-typescript" "$document" --output "$tools/contract.d.ts"
-    cp "$clients/client.mts" "$tools/"
-    "$bin/tsc" --strict --target es2022 --module nodenext --lib es2022,dom,dom.iterable "$tools/client.mts"
+    cp "$clients/client.mts" "$clients/hey-api.mts" "$tools/"
+
+    # The generator reads the module format of its imports from this file.
+    cat >"$tools/tsconfig.json" <<'CONFIG'
+{
+  "compilerOptions": { "strict": true, "target": "es2022", "module": "nodenext", "lib": ["es2022", "dom", "dom.iterable"], "types": [] },
+  "files": ["client.mts", "hey-api.mts"]
+}
+CONFIG
+    (cd "$tools" && "$bin/openapi-ts" --input "$document" --output hey-api --silent)
+    "$bin/tsc" --project "$tools"
 
     # The generator formats its output with the ruff that it has brought along.
     PATH="$tools/venv/bin:$PATH" openapi-python-client generate --path "$document" --meta none \
@@ -80,7 +91,8 @@ run_client() {
     tenant=$1
     shift
 
-    api_key=$("$program" key add --tenant "$tenant" --client shop --scopes orders:read,orders:write,operations:read)
+    api_key=$("$program" key add --tenant "$tenant" --client shop \
+        --scopes orders:read,orders:write,payments:read,payments:write)
     "$program" erp set --tenant "$tenant" --kind sandbox
     URL=$url KEY=$api_key "$@"
 }
@@ -103,4 +115,5 @@ service=$!
 url=$(address)
 
 run_client typescript node "$tools/client.mjs"
+run_client hey-api node "$tools/hey-api.mjs"
 run_client python env PYTHONPATH="$place" "$tools/venv/bin/python" "$clients/client.py"

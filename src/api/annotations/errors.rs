@@ -80,7 +80,7 @@ const KEY_CONFLICTS: &[Code] = &[
     Code::IdempotencyKeyExpired,
 ];
 
-/// The error responses of an operation with the codes `own`; for a command, also the 202.
+/// The error responses of an operation with the codes `own`.
 pub(crate) fn responses(access: Access, own: &[Code]) -> Responses {
     let codes = match access {
         Access::Public => own.to_vec(),
@@ -98,12 +98,6 @@ pub(crate) fn responses(access: Access, own: &[Code]) -> Responses {
             None => response(&codes, access).into(),
         };
         responses.insert(status.to_string(), response);
-    }
-    if access == Access::Command {
-        responses.insert(
-            "202".to_owned(),
-            Ref::from_response_name("InProgress").into(),
-        );
     }
     responses
 }
@@ -127,9 +121,6 @@ pub(crate) fn add_components(components: &mut Components, schemas: &mut Schemas)
             .responses
             .insert(name.to_owned(), response(codes, Access::Command).into());
     }
-    components
-        .responses
-        .insert("InProgress".to_owned(), in_progress().into());
     for entry in CATALOGUE
         .iter()
         .filter(|entry| !WITHOUT_OPERATION.contains(&entry.code))
@@ -209,28 +200,6 @@ fn with_headers(response: ResponseBuilder, headers: &[ResponseHeader]) -> Respon
     headers.iter().fold(response, |response, header| {
         response.header_ref(header.as_str(), header.reference())
     })
-}
-
-/// The 202 that replaces 409 `IdempotencyKeyInProgress` for a client that asks for it.
-///
-/// Its body is described in words. A generated client has one type for all 2xx bodies, so a schema
-/// here would make `orderId` optional for every client, although only those that opt in get a 202.
-fn in_progress() -> ResponseBuilder {
-    let response = ResponseBuilder::new().description(
-        "Returned only with `Prefer: respond-async`, when another request with this key is still \
-         in progress. That request **hasn't committed** and may roll back, so retry with the same \
-         key after `Retry-After`. Until the request commits, fetching its operation returns \
-         404.\n\nThe JSON body contains only `status` (always `processing`), `operationId` and \
-         `links.operation`. If you send this preference, check the status code before you read a \
-         resource ID from the body.",
-    );
-    let headers = [
-        ResponseHeader::IdempotencyKey,
-        ResponseHeader::RetryAfter,
-        ResponseHeader::PreferenceApplied,
-        ResponseHeader::TraceId,
-    ];
-    with_headers(response, &headers)
 }
 
 /// An example of `code`, serialized by the same function as a real error.

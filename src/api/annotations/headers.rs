@@ -22,10 +22,17 @@ impl IntoParams for IdempotencyHeaders {
             case-sensitive. Generate a UUID, persist it before the first attempt, and send it with \
             every retry. You can send the key with or without quotes (RFC 8941). Both forms \
             identify the same key.";
+
+        // The 202 is described only here. A generated client has one type for all of an operation's
+        // 2xx responses, so listing it would take the resource's ID from every client.
         let prefer = "Controls what happens while another request with this key is in progress \
                       (RFC 7240). With `wait=N`, the server waits up to N seconds for that request \
                       to finish, subject to its own limit. With `respond-async`, the server \
-                      returns 202 instead of 409 if that request still hasn't finished.";
+                      returns 202 instead of 409 if that request still hasn't finished. That \
+                      request **hasn't committed** and may roll back, so retry with the same key \
+                      after `Retry-After`. The body of the 202 has only `status` (always \
+                      `processing`), `operationId` and `links.operation`, so don't send \
+                      `respond-async` from a generated client.";
         let key = request_header("Idempotency-Key", key, Some(key::PATTERN));
         vec![
             key.required(Required::True)

@@ -291,7 +291,10 @@ fn scalar(kind: &Kind, shape: Shape) -> ObjectBuilder {
         Kind::Text { min, max } => text
             .min_length(Some(*min).filter(|min| *min > 0))
             .max_length(Some(*max)),
-        Kind::Token(tokens) if !is_input => open_enum(tokens, shape.doc.unwrap_or_default()),
+        // A client can send a fetched order back, so a line's `kind` has one type in both forms.
+        Kind::Token(tokens) if !is_input && shape.name != "kind" => {
+            open_enum(tokens, shape.doc.unwrap_or_default())
+        }
         Kind::Token(tokens) => text.enum_values(Some(tokens.iter().copied())),
         Kind::Decimal(rule) if is_input => decimal(
             text.schema_type(shape.one_of_types(vec![Type::Number, Type::String])),
@@ -334,7 +337,10 @@ fn decimal(schema: ObjectBuilder, rule: DecimalRule) -> ObjectBuilder {
         0 => r"(?:\.0+)?".to_owned(),
         digits => format!(r"(?:\.[0-9]{{1,{digits}}}0*)?"),
     };
-    let schema = schema.exclusive_maximum(Some(bound));
+    // Without a format, some generators offer a 32-bit float, which turns 262144.99 into 262145.
+    let schema = schema
+        .format(Some(SchemaFormat::KnownFormat(KnownFormat::Double)))
+        .exclusive_maximum(Some(bound));
     match sign {
         Sign::Positive => {
             let more = whole_digits.saturating_sub(1);

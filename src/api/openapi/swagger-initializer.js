@@ -35,6 +35,18 @@ window.onload = () => {
   let executeButton;
   document.addEventListener("click", ({ target }) => (executeButton = target.closest(".btn.execute")), { capture: true });
 
+  // Each of a command's examples gets a key of its own, or the second one would be a conflict. An
+  // edited example keeps its key, which shows what a conflict is.
+  const examples = ".opblock-section-request-body .examples-select select";
+  const isExample = (name) => name !== "__MODIFIED__VALUE__";
+  document.addEventListener("change", ({ target }) => {
+    if (target.matches(examples) && isExample(target.value)) target.dataset.example = target.value;
+  }, { capture: true });
+  const keyOfExample = (button) => {
+    const select = button?.closest(".opblock").querySelector(examples);
+    return select ? `${key}-${select.dataset.example ?? Array.from(select.options, ({ value }) => value).find(isExample)}` : key;
+  };
+
   // Within a group, the commands come before the reads. Among each, the routes that need no id come
   // first, because a client begins with those.
   const sortKey = (operation) => {
@@ -71,6 +83,7 @@ window.onload = () => {
     // click would hide the form's validation errors.
     requestInterceptor: (request) => {
       executeButton?.scrollIntoView();
+      if (request.headers["Idempotency-Key"] === key) request.headers["Idempotency-Key"] = keyOfExample(executeButton);
       return request;
     },
     responseInterceptor: (response) => {

@@ -45,7 +45,8 @@ const RESPONSES: [(&str, &str); 7] = [
     (
         "2XX",
         "Accepted. An ERP should return `{\"erpReference\": \"…\"}`. If it doesn't, the service \
-         may look the order up. An HTML body counts as an unknown outcome.",
+         may look the order up. An HTML body counts as an unknown outcome, and so does JSON that \
+         reports an error without an `erpReference`.",
     ),
     (
         "3XX",

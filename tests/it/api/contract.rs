@@ -82,7 +82,8 @@ pub fn closed(document: &Value) -> Value {
                     values.push(Value::Null);
                     fields.insert("enum".to_owned(), values.into());
                 }
-                if fields.contains_key("properties") && !fields.contains_key("additionalProperties")
+                if fields.contains_key("properties")
+                    && fields.get("additionalProperties") == Some(&Value::Bool(true))
                 {
                     fields.insert("additionalProperties".to_owned(), Value::Bool(false));
                 }

@@ -39,7 +39,7 @@ fn every_command_documents_its_key_ttl_and_conflicts() {
     for spec in SPECS {
         let operation = operation_of(&document, spec);
         for status in [
-            "202", "400", "401", "403", "408", "409", "413", "415", "429", "500", "503",
+            "400", "401", "403", "408", "409", "413", "415", "429", "500", "503",
         ] {
             assert!(
                 operation["responses"][status].is_object(),
@@ -122,16 +122,44 @@ fn a_generated_client_may_omit_defaults_and_can_read_the_order_id() {
     assert!(states_default, "{unit}");
 
     // A generated client has one type for all 2xx bodies, so each of them must have the id.
-    let responses = &document["paths"]["/v1/orders"]["post"]["responses"];
-    let statuses_with_body: Vec<&str> = ["200", "201", "202"]
-        .into_iter()
-        .filter(|status| resolved(&document, &responses[status])["content"].is_object())
-        .collect();
-    assert_eq!(statuses_with_body, ["201"]);
+    for spec in SPECS {
+        let responses = operation_of(&document, spec)["responses"].as_object();
+        let bodies: BTreeSet<_> = responses
+            .into_iter()
+            .flatten()
+            .filter(|(status, _)| status.starts_with('2'))
+            .map(|(_, success)| success["content"]["application/json"]["schema"]["$ref"].as_str())
+            .collect();
+        assert!(
+            bodies.len() == 1 && !bodies.contains(&None),
+            "{}",
+            spec.name
+        );
+    }
     assert_eq!(
         schemas["OrderAccepted"]["required"],
         json!(["status", "orderId", "operationId", "links"])
     );
+}
+
+#[test]
+fn a_generated_client_takes_new_fields_and_keeps_the_digits_of_an_amount() {
+    let document = made();
+    let schemas = &document["components"]["schemas"];
+
+    for (name, schema) in schemas.as_object().expect("the spec has schemas") {
+        let is_sent_to_us = name.ends_with("Input") || name == "SaleReport";
+        if schema.get("properties").is_some() {
+            assert_eq!(schema["additionalProperties"], !is_sent_to_us, "{name}");
+        }
+    }
+
+    let (sent, fetched) = (
+        &schemas["OrderLineInput"]["properties"],
+        &schemas["OrderLine"]["properties"],
+    );
+    assert_eq!(sent["total"]["format"], "double");
+    assert_eq!(sent["kind"]["oneOf"][0]["enum"], fetched["kind"]["enum"]);
 }
 
 /// `openapi-python-client` generates three enums for one that has `null` among its values.
