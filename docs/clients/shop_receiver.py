@@ -1,5 +1,6 @@
-"""An example webhook receiver for a shop without a connector. It learns of parcels, and of orders that were
-cancelled elsewhere or rejected by the ERP. Replace `apply` with your shop's code. Needs Python 3.9.
+"""An example webhook receiver for a shop without a connector. It learns of parcels, of orders that were
+cancelled elsewhere or rejected by the ERP, and of each command's result. Replace `apply` with your shop's code. Needs
+Python 3.9.
 
     ORDERS_SECRET_SHOP=... python3 shop_receiver.py 8091
 
@@ -23,6 +24,7 @@ SHOP.executescript("""
 CREATE TABLE IF NOT EXISTS messages (id TEXT PRIMARY KEY);
 CREATE TABLE IF NOT EXISTS orders (reference TEXT PRIMARY KEY, status DEFAULT 'active', fulfilment DEFAULT 'open');
 CREATE TABLE IF NOT EXISTS parcels (reference TEXT, name TEXT, tracking_number TEXT, PRIMARY KEY (reference, name));
+CREATE TABLE IF NOT EXISTS results (command TEXT, key TEXT, status TEXT, error TEXT, PRIMARY KEY (command, key));
 """)
 
 
@@ -58,6 +60,14 @@ def apply(message):
 
     if message["type"] == "order.rejected":
         set_status(reference, "rejected")
+
+    # A real shop finds the command that it has stored under this key, and alerts its staff if that has failed.
+    if message["type"] == "operation.updated":
+        operation = message["operation"]
+        SHOP.execute(
+            "REPLACE INTO results VALUES (?, ?, ?, ?)",
+            (operation["command"], message["idempotencyKey"], operation["status"], operation["error"]),
+        )
 
 
 def set_status(reference, status):

@@ -31,7 +31,6 @@ mod watch;
 
 pub use health::configure_probes;
 pub use http::caller::admit_caller;
-pub use operations::stored as stored_operations;
 pub use readiness::{Readiness, probe_write};
 pub use routes::configure;
 pub use state::AppState;

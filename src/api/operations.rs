@@ -3,14 +3,12 @@
 
 use crate::access::api_key::Scope;
 
-mod delivery;
 pub(super) mod get;
 pub(super) mod list;
 pub(super) mod resolution;
-pub mod stored;
-mod view;
+mod schema;
 
-pub(super) use delivery::OUTCOME;
+pub(super) use schema::{OUTCOME, operation_example};
 
 /// The scope for reading all of a tenant's operations. Without it, a client sees only its own.
 pub(super) const READ_ALL_SCOPE: Scope = Scope::OperationsRead;

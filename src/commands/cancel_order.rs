@@ -17,7 +17,7 @@ use crate::idempotency::operation;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::orders::rows::order::{CancelledBy, OrderRow, Status};
-use crate::orders::{Update, erase, lifecycle, stored_ledger};
+use crate::orders::{Update, erase, lifecycle, progress, stored_ledger};
 use crate::outbox::{self, Cause};
 use crate::problem::{Code, Problem};
 use crate::stock::reservation;
@@ -107,7 +107,7 @@ pub(super) fn cancel_as_refunded(
     let output = cancel(tx, cause, order, ledger, Some("It was fully refunded."))?;
 
     if !output.has_message {
-        operation::update(
+        progress::update(
             tx.db,
             &request.tenant_id,
             &[operation_id],
@@ -194,7 +194,7 @@ fn withdraw(tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, DbError> {
         .map(|(operation_id, _)| operation_id)
         .collect();
     operation_ids.extend(export);
-    operation::update(
+    progress::update(
         tx.db,
         tenant_id,
         &operation_ids,

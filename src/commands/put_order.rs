@@ -26,7 +26,7 @@ use crate::idempotency::operation;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::orders::rows::order::{self, OrderRow, Status};
-use crate::orders::{Update, rejected, stored_ledger};
+use crate::orders::{Update, progress, rejected, stored_ledger};
 use crate::outbox::{self, State};
 use crate::problem::{Code, Problem};
 
@@ -340,7 +340,7 @@ fn withdraw_export(tx: &mut Tx<'_>, old: &OrderRow) -> Result<bool, DbError> {
     let Some(operation_id) = outbox::withdraw_export(tx.db, tenant_id, &old.order_id)? else {
         return Ok(false);
     };
-    operation::update(
+    progress::update(
         tx.db,
         tenant_id,
         &[operation_id],

@@ -7,7 +7,7 @@ use model::money::exact;
 
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order};
 use crate::access::api_key::Scope;
-use crate::id::{MessageId, OrderId};
+use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -88,7 +88,7 @@ impl Command for SendMessage {
             status: 201,
             state: Status::Processing.as_str(),
             id_field: "messageId",
-            path: message_path(&message_id),
+            path: mail::message_path(&message_id),
             id: message_id.into(),
             order_id: Some(order.order_id),
             // Queued even without a mail server: the operation completes only once the email is
@@ -96,12 +96,6 @@ impl Command for SendMessage {
             has_message: true,
         })
     }
-}
-
-/// The path of a message.
-#[must_use]
-pub(crate) fn message_path(message_id: &MessageId) -> String {
-    format!("/v1/messages/{message_id}")
 }
 
 /// The outbox payload of an email.

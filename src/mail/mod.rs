@@ -93,3 +93,9 @@ pub(crate) fn find(
         .optional());
     Ok(found?)
 }
+
+/// The path of a message.
+#[must_use]
+pub(crate) fn message_path(message_id: &MessageId) -> String {
+    format!("/v1/messages/{message_id}")
+}

@@ -14,7 +14,7 @@ use webhook::ShopWebhook;
 
 use super::rows::order::OrderRow;
 use super::rows::refund::RefundRow;
-use super::{decision, stored_ledger};
+use super::{decision, progress, stored_ledger};
 use crate::connections::connection::outcome::Outcome;
 use crate::connections::connection::{self, Destination, NO_ERP};
 use crate::connections::{connectors, shop};
@@ -131,7 +131,7 @@ pub(crate) fn withdraw_notification(
     .returning(outbox::operation_id)
     .get_results(conn))?;
 
-    operation::update(
+    progress::update(
         tx.db,
         tenant_id,
         &operation_ids,
@@ -268,7 +268,7 @@ pub(crate) fn withdraw_unsent_refund(tx: &mut Tx<'_>, refund: &RefundRow) -> Res
     .returning(outbox::operation_id)
     .get_results(conn))?;
 
-    operation::update(
+    progress::update(
         tx.db,
         &refund.tenant_id,
         &operation_ids,

@@ -13,6 +13,7 @@ pub mod history;
 mod legacy;
 pub mod lifecycle;
 pub mod money_issues;
+pub mod progress;
 pub mod questions;
 pub(crate) mod rejected;
 mod restate;

@@ -8,7 +8,7 @@ use connector::erp::MessageType;
 use ledger::{Ledger, LedgerEvent, StateEvent};
 
 use super::rows::order::{self, Change, NewOrder, OrderRow};
-use super::{Update, legacy, lifecycle, restate, stored_ledger};
+use super::{Update, legacy, lifecycle, progress, restate, stored_ledger, transition};
 use crate::connections::connection::Destination;
 use crate::db::DbError;
 use crate::idempotency::operation;
@@ -86,7 +86,7 @@ pub(crate) fn confirm(
 /// Abandons the order for good and withdraws the messages that waited for it. The API goes on showing
 /// the order as `rejected`.
 pub(crate) fn give_up(tx: &mut Tx<'_>, rejected: &OrderRow) -> Result<(), DbError> {
-    outbox::withdraw_of_abandoned(
+    transition::withdraw_of_abandoned(
         tx.db,
         &tx.request.tenant_id,
         &rejected.order_id,
@@ -127,7 +127,7 @@ fn requeue_held_back_messages(tx: &mut Tx<'_>, rejected: &OrderRow) -> Result<()
         State::DeadLetter,
         State::Waiting,
     )?;
-    operation::update(
+    progress::update(
         tx.db,
         tenant_id,
         &operation_ids,

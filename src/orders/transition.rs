@@ -11,13 +11,13 @@ use connector::erp::MessageType;
 use ledger::{LedgerEvent, StateEvent};
 
 use super::rows::order::{self, CancelledBy, Change, FIRST_VERSION, OrderRow};
-use super::{Update, decision, erase, lifecycle, restate};
+use super::{Update, decision, erase, lifecycle, progress, restate};
 use crate::connections::connection::Destination;
 use crate::connections::connectors;
 use crate::db::{self, Db, DbError};
 use crate::id::{MessageId, OperationId, OrderId, TenantId};
 use crate::idempotency::Retention;
-use crate::idempotency::operation::{self, Status};
+use crate::idempotency::operation::Status;
 use crate::outbox::{self, Cause, Kind, State, ordering};
 use crate::problem::Code;
 use crate::{issues, mail};
@@ -89,6 +89,14 @@ pub(crate) fn apply(
     };
     let tenant_id = first.tenant_id;
 
+    // The ERP still knows the customer of an erased order, and may name them when it rejects a
+    // later refund. An operator needs those words only until the message has ended.
+    for transition in transitions {
+        if transition.order.erased_at.is_some() && !State::open().contains(&transition.state) {
+            erase::erase_attempts(db, tenant_id, transition.message_id)?;
+        }
+    }
+
     // Nearly all messages are delivered, so one statement after the loop completes their
     // operations.
     let mut succeeded = Vec::new();
@@ -111,9 +119,11 @@ pub(crate) fn apply(
                 mail::set_status(order.db, tenant_id, transition.message_id, status, now)?;
                 FollowUp::None
             }
-            Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp | Kind::RejectedByErp => {
-                FollowUp::None
-            }
+            Kind::Shipped
+            | Kind::Fulfilled
+            | Kind::CancelledAtErp
+            | Kind::RejectedByErp
+            | Kind::OperationUpdated => FollowUp::None,
         };
 
         let operation_id = transition.operation_id.to_owned();
@@ -126,7 +136,15 @@ pub(crate) fn apply(
         }
     }
 
-    operation::update(
+    // The orders that the ERP has accepted are confirmed together, too.
+    let exported: Vec<_> = transitions
+        .iter()
+        .filter(|transition| transition.is_delivered_export())
+        .map(|export| (export.order, export.erp_reference))
+        .collect();
+    order::save_exported(db, tenant_id, &exported, now)?;
+
+    progress::update(
         db,
         tenant_id,
         &succeeded,
@@ -136,26 +154,10 @@ pub(crate) fn apply(
         now,
     )?;
 
-    // The orders that the ERP has accepted are confirmed together, too.
-    let exported: Vec<_> = transitions
-        .iter()
-        .filter(|transition| transition.is_delivered_export())
-        .map(|export| (export.order, export.erp_reference))
-        .collect();
-    order::save_exported(db, tenant_id, &exported, now)?;
-
     for transition in transitions {
         if transition.may_have_lost_desired_state() {
             let order_id = &transition.order.order_id;
             restate::after_missed_message(db, tenant_id, order_id, transition.trace_id)?;
-        }
-    }
-
-    // The ERP still knows the customer of an erased order, and may name them when it rejects a
-    // later refund. An operator needs those words only until the message has ended.
-    for transition in transitions {
-        if transition.order.erased_at.is_some() && !State::open().contains(&transition.state) {
-            erase::erase_attempts(db, tenant_id, transition.message_id)?;
         }
     }
 
@@ -170,6 +172,48 @@ pub(crate) fn apply(
     }
 
     Ok(())
+}
+
+/// Withdraws the remaining ERP messages of an abandoned order and ends their operations. The order's
+/// row must be locked.
+pub(crate) fn withdraw_of_abandoned(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+    retention: Retention,
+    now: db::Timestamp,
+) -> Result<(), DbError> {
+    let mut refunds = Vec::new();
+    let mut others = Vec::new();
+    for (operation_id, kind) in outbox::withdraw_rest(db, tenant_id, order_id)? {
+        if MessageType::from_text(&kind).is_some_and(MessageType::is_accounting) {
+            refunds.push(operation_id);
+        } else {
+            others.push(operation_id);
+        }
+    }
+
+    // Without a sales order there's nothing to credit, so a refund is complete as it is.
+    progress::update(
+        db,
+        tenant_id,
+        &refunds,
+        Status::Succeeded,
+        None,
+        retention,
+        now,
+    )?;
+
+    let error = Some(Code::Abandoned);
+    progress::update(
+        db,
+        tenant_id,
+        &others,
+        Status::Failed,
+        error,
+        retention,
+        now,
+    )
 }
 
 /// The status and the error code of an operation whose message is in this state.
@@ -206,6 +250,7 @@ fn rejection_code(kind: Kind) -> Code {
         | Kind::Fulfilled
         | Kind::CancelledAtErp
         | Kind::RejectedByErp
+        | Kind::OperationUpdated
         | Kind::Erp(
             MessageType::PaymentReceived
             | MessageType::PaymentReversed
@@ -357,7 +402,7 @@ impl<'a> OrderOfMessage<'a> {
 
         // An abandoned order is never exported, so the ERP will never need its other messages.
         if event == StateEvent::ExportAbandoned {
-            outbox::withdraw_of_abandoned(self.db, tenant_id, order_id, self.retention, self.now)?;
+            withdraw_of_abandoned(self.db, tenant_id, order_id, self.retention, self.now)?;
             return self.change_state(event);
         }
 
@@ -444,7 +489,7 @@ impl<'a> OrderOfMessage<'a> {
         status: Status,
         error: Option<Code>,
     ) -> Result<(), DbError> {
-        operation::update(
+        progress::update(
             self.db,
             self.tenant_id,
             operation_ids,

@@ -508,3 +508,33 @@ pub(crate) fn enqueue_shop_notification(
     append(db, cause, kind, shop, Subject::next_of(order), &content)?;
     Ok(())
 }
+
+/// Enqueues the state of an `operation` for the shop that sold its order.
+pub(crate) fn enqueue_result(
+    db: &mut Db,
+    cause: Cause<'_>,
+    shop: Destination,
+    order: &OrderRow,
+    idempotency_key: &str,
+    operation: Json,
+) -> Result<(), DbError> {
+    let external_order_id = order.external_order_id.as_deref();
+    let content = [
+        (
+            "externalOrderId",
+            external_order_id.map_or(Json::Null, Json::from),
+        ),
+        ("idempotencyKey", idempotency_key.into()),
+        ("operation", operation),
+    ];
+
+    append(
+        db,
+        cause,
+        Kind::OperationUpdated,
+        shop,
+        Subject::next_of(order),
+        &content,
+    )?;
+    Ok(())
+}

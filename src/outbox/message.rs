@@ -65,6 +65,8 @@ pub enum Kind {
     CancelledAtErp,
     /// To the shop: the ERP has rejected the order.
     RejectedByErp,
+    /// To the shop: the status of an operation has changed.
+    OperationUpdated,
 }
 
 text_column!(Kind);
@@ -83,6 +85,7 @@ impl Kind {
                 Kind::Fulfilled,
                 Kind::CancelledAtErp,
                 Kind::RejectedByErp,
+                Kind::OperationUpdated,
             ])
             .collect()
     }
@@ -96,7 +99,8 @@ impl Kind {
             | Kind::Shipped
             | Kind::Fulfilled
             | Kind::CancelledAtErp
-            | Kind::RejectedByErp => false,
+            | Kind::RejectedByErp
+            | Kind::OperationUpdated => false,
         }
     }
 
@@ -128,6 +132,7 @@ impl Kind {
             Kind::Fulfilled => "order.fulfilled",
             Kind::CancelledAtErp => "order.cancelled_at_erp",
             Kind::RejectedByErp => "order.rejected",
+            Kind::OperationUpdated => "operation.updated",
         }
     }
 
@@ -142,7 +147,11 @@ impl Kind {
     pub fn is_for_shop(self) -> bool {
         matches!(
             self,
-            Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp | Kind::RejectedByErp
+            Kind::Shipped
+                | Kind::Fulfilled
+                | Kind::CancelledAtErp
+                | Kind::RejectedByErp
+                | Kind::OperationUpdated
         )
     }
 }

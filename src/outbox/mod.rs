@@ -17,7 +17,8 @@ mod withdraw;
 pub use enqueue::{Cause, repeat};
 pub(crate) use enqueue::{
     cause, enqueue_mail, enqueue_notice, enqueue_order, enqueue_order_again, enqueue_own_notice,
-    enqueue_shop_notification, has_open_export, open_export, payload, update_unsent,
+    enqueue_result, enqueue_shop_notification, has_open_export, open_export, payload,
+    update_unsent,
 };
 pub use leased::Leased;
 pub(crate) use message::PENDING;
@@ -28,9 +29,7 @@ pub use pending::{
     Backlog, NextMessage, backlog, count_pending, first_pending, next_message, waiting,
 };
 pub use withdraw::withdraw_dead_letters;
-pub(crate) use withdraw::{
-    delete_expired, move_all, withdraw_export, withdraw_of_abandoned, withdraw_rest,
-};
+pub(crate) use withdraw::{delete_expired, move_all, withdraw_export, withdraw_rest};
 
 /// The error detail for replacing an order whose export is in flight or has an unknown outcome.
 pub(crate) const MAY_BE_EXPORTED: &str =

@@ -1,18 +1,14 @@
 //! Takes messages out of their queue before they are sent, and deletes those of expired operations.
 //! Everything here runs in the caller's transaction.
 
-use connector::erp::MessageType;
 use diesel::prelude::*;
 
 use super::message::{Kind, State};
 use crate::connections::connection::Destination;
 use crate::db::schema::outbox;
-use crate::db::{Db, DbError, Timestamp};
+use crate::db::{Db, DbError};
 use crate::id::{OperationId, OrderId, TenantId};
-use crate::idempotency::Retention;
-use crate::idempotency::operation::{self, Status};
 use crate::on_db;
-use crate::problem::Code;
 
 /// The states in which a message is open, but not in flight.
 const WITHDRAWABLE: [State; 2] = [State::Waiting, State::DeadLetter];
@@ -78,48 +74,6 @@ pub fn withdraw_dead_letters(
         .returning(outbox::operation_id);
 
     Ok(on_db!(db, |conn| update.get_results(conn))?)
-}
-
-/// Withdraws the remaining ERP messages of an abandoned order and ends their operations. The order's
-/// row must be locked.
-pub(crate) fn withdraw_of_abandoned(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    order_id: &OrderId,
-    retention: Retention,
-    now: Timestamp,
-) -> Result<(), DbError> {
-    let mut refunds = Vec::new();
-    let mut others = Vec::new();
-    for (operation_id, kind) in withdraw_rest(db, tenant_id, order_id)? {
-        if MessageType::from_text(&kind).is_some_and(MessageType::is_accounting) {
-            refunds.push(operation_id);
-        } else {
-            others.push(operation_id);
-        }
-    }
-
-    // Without a sales order there's nothing to credit, so a refund is complete as it is.
-    operation::update(
-        db,
-        tenant_id,
-        &refunds,
-        Status::Succeeded,
-        None,
-        retention,
-        now,
-    )?;
-
-    let error = Some(Code::Abandoned);
-    operation::update(
-        db,
-        tenant_id,
-        &others,
-        Status::Failed,
-        error,
-        retention,
-        now,
-    )
 }
 
 /// Moves an order's ERP messages from one state to another, and returns their operation ids. They

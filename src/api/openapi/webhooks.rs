@@ -316,7 +316,7 @@ fn with_refund_fields(schemas: &mut Schemas, object: ObjectBuilder) -> ObjectBui
         .property("creditedItems", credited_items)
 }
 
-fn shop_events(schemas: &mut Schemas) -> [Event; 4] {
+fn shop_events(schemas: &mut Schemas) -> [Event; 5] {
     let shipment = snapshot(schemas, "ShipmentSnapshot", Shipment::SCHEMA);
     let with_shop_fields = |body: ObjectBuilder| {
         let fulfilment =
@@ -356,7 +356,25 @@ fn shop_events(schemas: &mut Schemas) -> [Event; 4] {
             with_rejection_fields,
         )
         .only_with("shop notify --rejections"),
+        Event::new(
+            "operation.updated",
+            "To the shop (opt-in): status of an operation changed",
+            with_operation,
+        )
+        .only_with("shop notify --results"),
     ]
+}
+
+fn with_operation(body: ObjectBuilder) -> ObjectBuilder {
+    let key = "The idempotency key of the operation's command. If the service began the operation \
+               itself, this is the operation ID.";
+
+    body.property("externalOrderId", nullable_text("The shop's order ID."))
+        .required("externalOrderId")
+        .property("idempotencyKey", text(key))
+        .required("idempotencyKey")
+        .property("operation", Ref::from_schema_name("Operation"))
+        .required("operation")
 }
 
 fn with_rejection_fields(body: ObjectBuilder) -> ObjectBuilder {

@@ -5,13 +5,13 @@ use std::time::Duration;
 use actix_web::HttpResponse;
 use actix_web::http::header::RETRY_AFTER;
 
-use super::READ_ALL_SCOPE;
-use super::stored::{self, StoredOperation};
-use super::view::{OperationView, operation_example};
+use super::{READ_ALL_SCOPE, operation_example};
 use crate::api::annotations::errors::error_responses;
 use crate::api::http::error::ApiError;
 use crate::api::http::reader::Reader;
 use crate::api::http::{limits, prefer};
+use crate::orders::progress::stored::{self, StoredOperation};
+use crate::orders::progress::view::OperationView;
 use crate::problem::{Code, Problem};
 
 /// Get an operation

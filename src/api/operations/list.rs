@@ -4,8 +4,7 @@ use actix_web::HttpResponse;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::view::{OperationView, operation_example};
-use super::{READ_ALL_SCOPE, stored};
+use super::{READ_ALL_SCOPE, operation_example};
 use crate::api::annotations::errors::error_responses;
 use crate::api::http::error::ApiError;
 use crate::api::http::page::{self, Parameter, Query, Values, query_parameters};
@@ -16,6 +15,8 @@ use crate::db::{Cursor, Db, DbError};
 use crate::id::{ClientId, OperationId, TenantId};
 use crate::idempotency::claim;
 use crate::idempotency::operation::Status;
+use crate::orders::progress::stored;
+use crate::orders::progress::view::OperationView;
 
 /// List operations, or find one by idempotency key
 ///

@@ -9,6 +9,7 @@ use crate::db::{Db, DbError, Timestamp};
 use crate::idempotency::response::{CommandError, CommandOutput, Outcome};
 use crate::idempotency::tx::Tx;
 use crate::idempotency::{self, RequestContext, claim};
+use crate::orders::progress;
 use crate::problem::Problem;
 use crate::telemetry::trace::{Span, SpanKind, traceparent};
 
@@ -146,6 +147,8 @@ trait AnyCommand: Send {
 
 impl<C: Command + Clone> AnyCommand for C {
     fn execute_copy(&self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        self.clone().execute(tx)
+        let output = self.clone().execute(tx)?;
+        progress::announce_if_complete(tx, C::SPEC.scope, &output)?;
+        Ok(output)
     }
 }

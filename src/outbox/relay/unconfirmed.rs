@@ -20,8 +20,9 @@ use crate::db::schema::outbox;
 use crate::db::{Db, DbError, LOCK_WAIT, Timestamp};
 use crate::id::{MessageId, TenantId};
 use crate::idempotency::Retention;
-use crate::idempotency::operation::{self, Status};
+use crate::idempotency::operation::Status;
 use crate::on_db;
+use crate::orders::progress;
 use crate::orders::rows::order;
 use crate::outbox::leased::Message;
 use crate::outbox::{Leased, State};
@@ -111,6 +112,6 @@ pub(super) fn revive(db: &mut Db, message: &Message, retention: Retention) -> Re
 
         let operation_ids = slice::from_ref(&message.operation_id);
         let status = Status::Processing;
-        operation::update(db, tenant_id, operation_ids, status, None, retention, now)
+        progress::update(db, tenant_id, operation_ids, status, None, retention, now)
     })
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use diesel::RunQueryDsl;
 use diesel::dsl::sql;
 use diesel::sql_types::BigInt;
-use order_service::api::stored_operations;
 use order_service::db::Db;
 use order_service::on_db;
+use order_service::orders::progress::stored;
 use serde_json::{Value, json};
 use support::db_test;
 use support::erp::FakeErp;
@@ -18,7 +18,7 @@ use crate::server::retention::plans::statements_of;
 use crate::server::retention::{DAY, connect, seed};
 
 fn poll(db: &mut Db, operation_id: &str) {
-    let found = stored_operations::find(db, TENANT, &operation_id.into());
+    let found = stored::find(db, TENANT, &operation_id.into());
     assert!(found.expect("the query succeeds").is_some());
 }
 

@@ -40,6 +40,8 @@ pub enum Subject {
     Cancellation,
     /// The ERP's rejection of the order. Sent twice, it may notify the customer twice.
     Rejection,
+    /// The status of an operation. Only a webhook gets it, and it has no [`ShopMessage`].
+    Result,
 }
 
 /// What a shop is told about one of its orders.

@@ -25,6 +25,19 @@ impl ShopWebhook {
         options[Self::REJECTIONS] == true
     }
 
+    /// The stored option with which a shop asks to be told of each operation's result.
+    pub const RESULTS: &'static str = "results";
+
+    /// A pattern for SQL's `LIKE`, which all stored options with [`Self::RESULTS`] match.
+    pub const WITH_RESULTS: &'static str = r#"%"results"%"#;
+
+    /// Whether a connection with these stored options has asked for results.
+    #[must_use]
+    pub fn wants_results(options: &str) -> bool {
+        let options: Value = serde_json::from_str(options).unwrap_or_default();
+        options[Self::RESULTS] == true
+    }
+
     /// Validates the settings, without contacting the shop.
     pub fn open(settings: Settings<'_>, access: &Access) -> Result<ShopWebhook, Failure> {
         Webhook::open(settings, access, Peer::Shop).map(ShopWebhook)
@@ -57,8 +70,10 @@ impl ShopWebhook {
 impl ShopGateway for ShopWebhook {
     fn verification(&self, subject: Subject) -> Verification {
         match (self.0.options.unknown_outcome, subject) {
-            // Cancelling is idempotent for any receiver.
-            (_, Subject::Cancellation) | (UnknownOutcome::Resend, _) => Verification::Resend,
+            // Cancelling is idempotent for any receiver, and so is noting a status.
+            (_, Subject::Cancellation | Subject::Result) | (UnknownOutcome::Resend, _) => {
+                Verification::Resend
+            }
             (UnknownOutcome::Lookup, _) => Verification::LookupAndWait,
             (UnknownOutcome::Hold, _) => Verification::Manual,
         }

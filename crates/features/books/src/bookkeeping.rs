@@ -24,6 +24,7 @@ use order_service::on_db;
 use order_service::orders::decision;
 use order_service::orders::lifecycle::Sender;
 use order_service::orders::money_issues::{self, format_money};
+use order_service::orders::progress;
 use order_service::orders::rows::order::OrderRow;
 use order_service::orders::rows::payment::PaymentRow;
 use order_service::orders::rows::{refund, shipment};
@@ -815,7 +816,7 @@ impl ComparedOrder<'_> {
         let operation_ids =
             withdraw_dead_letters(db, self.tenant_id, &self.order.order_id, BOOKKEEPING)?;
 
-        operation::update(
+        progress::update(
             db,
             self.tenant_id,
             &operation_ids,

@@ -122,6 +122,7 @@ pub fn subject(kind: Kind) -> &'static str {
         Kind::Mail => "the email",
         Kind::Shipped => "the shipment",
         Kind::RejectedByErp => "the rejection",
+        Kind::OperationUpdated => "the status update",
         Kind::Erp(MessageType::OrderCancelled) | Kind::CancelledAtErp => "the cancellation",
     }
 }
@@ -132,7 +133,11 @@ pub fn receiver(kind: Kind) -> &'static str {
     match kind {
         Kind::Erp(_) => "the ERP",
         Kind::Mail => "the mail server",
-        Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp | Kind::RejectedByErp => "the shop",
+        Kind::Shipped
+        | Kind::Fulfilled
+        | Kind::CancelledAtErp
+        | Kind::RejectedByErp
+        | Kind::OperationUpdated => "the shop",
     }
 }
 

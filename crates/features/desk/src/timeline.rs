@@ -62,7 +62,11 @@ impl Line {
 }
 
 /// The commands with which the service only queues a message. That message has its own entry.
-const QUEUEING_COMMANDS: [&str; 2] = ["orders.settle", "orders.announce_rejection"];
+const QUEUEING_COMMANDS: [&str; 3] = [
+    "orders.settle",
+    "orders.announce_rejection",
+    order_service::orders::progress::ANNOUNCE_RESULT,
+];
 
 /// The clients that are parts of the service, and mean nothing to a clerk.
 const OWN_CLIENTS: [&ClientId; 2] = [books::checks::CLIENT, books::reconcile::CLIENT_ID];

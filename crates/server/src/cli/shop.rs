@@ -156,6 +156,10 @@ pub(crate) struct Notify {
     /// webhook: also send an 'order.rejected' event when the ERP rejects an order.
     #[arg(long)]
     rejections: bool,
+    /// webhook: also send an 'operation.updated' event when an operation's status changes, so that
+    /// the shop doesn't have to poll.
+    #[arg(long)]
+    results: bool,
     /// Drop the stored options that this command omits, and the waiting messages that --kind none
     /// would never send.
     #[arg(long)]
@@ -226,6 +230,7 @@ fn notify(config: &Config, db: &mut Db, args: Notify) -> Result<(), CliError> {
         note,
         unknown_outcome,
         rejections,
+        results,
         discard,
     } = args;
     let unsupported = [
@@ -240,6 +245,7 @@ fn notify(config: &Config, db: &mut Db, args: Notify) -> Result<(), CliError> {
             key_in_url && connectors::shop(&kind).is_none(),
         ),
         ("rejections", rejections && kind != "webhook"),
+        ("results", results && kind != "webhook"),
     ];
     let unsupported = unsupported
         .into_iter()
@@ -254,6 +260,9 @@ fn notify(config: &Config, db: &mut Db, args: Notify) -> Result<(), CliError> {
     };
     if rejections {
         options[ShopWebhook::REJECTIONS] = json!(true);
+    }
+    if results {
+        options[ShopWebhook::RESULTS] = json!(true);
     }
     if key_in_url {
         options[KEY_IN_URL] = json!(true);

@@ -6,7 +6,8 @@ use rust_decimal::Decimal;
 use serde_json::{Value, json};
 use webhook::SALE_NOT_FOUND;
 
-use crate::api::annotations::examples::{ORDER_ID, TIMESTAMP};
+use crate::api::annotations::examples::{KEY, ORDER_ID, TIMESTAMP};
+use crate::api::operations::operation_example;
 use crate::outbox::Kind;
 
 const PAYMENT_ID: &str = "pay_019adb5a34c27f10b6c9f1b0d5a1e9c4";
@@ -33,6 +34,11 @@ pub(super) fn event(event_type: &str) -> Option<Value> {
             "externalOrderId": "1001",
             "reason": "the ERP returned 422: unknown SKU MUG",
         }),
+        Kind::OperationUpdated => {
+            let mut operation = operation_example();
+            operation["erp"]["reference"] = json!("web/1001");
+            json!({"externalOrderId": "1001", "idempotencyKey": KEY, "operation": operation})
+        }
         Kind::Mail => return None,
     };
 

@@ -81,6 +81,7 @@ fn subject(kind: Kind) -> Subject {
     match kind {
         Kind::CancelledAtErp => Subject::Cancellation,
         Kind::RejectedByErp => Subject::Rejection,
+        Kind::OperationUpdated => Subject::Result,
         _ => Subject::Shipping,
     }
 }

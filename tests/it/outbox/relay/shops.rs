@@ -23,6 +23,7 @@ use support::woocommerce::{CHANNEL, Capture, Woo, inbox, work};
 use support::world::{TENANT, World};
 
 mod rejections;
+mod results;
 mod woocommerce;
 
 const KEY: (&str, &str) = ("ORDERS_SECRET_WOO_API", "ck:cs_of_the_shop");

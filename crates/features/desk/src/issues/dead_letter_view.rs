@@ -55,7 +55,11 @@ pub fn read(
         match kind {
             Kind::Erp(message_type) => Some(gateway.as_ref()?.verification(message_type)),
             Kind::Mail => None,
-            Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp | Kind::RejectedByErp => Some(
+            Kind::Shipped
+            | Kind::Fulfilled
+            | Kind::CancelledAtErp
+            | Kind::RejectedByErp
+            | Kind::OperationUpdated => Some(
                 ToShop::open(gateways, connection(Destination::shop(channel)?)?)
                     .ok()?
                     .verification_of(kind),
@@ -227,9 +231,11 @@ impl DeadLetterView {
             Kind::Erp(_) if self.dead_letter.destination_changed => "the previous ERP",
             Kind::Erp(_) => "the ERP",
             Kind::Mail => "the mail server's log",
-            Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp | Kind::RejectedByErp => {
-                "the shop"
-            }
+            Kind::Shipped
+            | Kind::Fulfilled
+            | Kind::CancelledAtErp
+            | Kind::RejectedByErp
+            | Kind::OperationUpdated => "the shop",
         }
     }
 }

@@ -20,19 +20,23 @@ use crate::outbox::attempt::{self, Attempt};
 
 /// An operation, with the delivery of its message if it has one.
 pub struct StoredOperation {
-    pub(super) row: Row,
-    pub(super) delivery: Option<Delivery>,
+    pub(crate) row: Row,
+    pub(crate) delivery: Option<Delivery>,
 }
 
 #[derive(Debug, Queryable, Selectable)]
 #[diesel(table_name = operations)]
-pub(super) struct Row {
+pub(crate) struct Row {
     pub operation_id: OperationId,
     pub client_id: ClientId,
     pub command: String,
+    pub idempotency_key: String,
+    pub trace_id: String,
     pub status: Status,
     pub error: Option<String>,
     pub order_id: Option<OrderId>,
+    /// The path of what the command has created or changed, unless it was rejected.
+    pub resource: Option<String>,
     pub created_at: Timestamp,
     pub updated_at: Timestamp,
     pub completed_at: Option<Timestamp>,

@@ -2,9 +2,7 @@
 
 use diesel::prelude::*;
 use serde::Serialize;
-use utoipa::ToSchema;
 
-use crate::api::annotations::schemas::{SchemaFn, open_enum, open_enum_or_null};
 use crate::connections::connection::Destination;
 use crate::connections::connection::outcome::Outcome;
 use crate::db;
@@ -15,7 +13,7 @@ use crate::text_enum;
 
 text_enum! {
     /// The delivery state as the API reports it.
-    enum Progress {
+    pub(crate) enum Progress {
         /// Not attempted yet.
         Waiting = "waiting",
         /// An attempt is in progress.
@@ -93,71 +91,36 @@ impl Delivery {
 }
 
 /// The delivery of a message to the ERP.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-#[schema(as = Delivery)]
 pub(crate) struct ErpDelivery {
-    #[schema(schema_with = STATE)]
     state: &'static str,
-    /// The permanent reference under which the ERP stores the order.
     reference: String,
-    /// The ERP's order number, if it returned one.
-    #[schema(required)]
     erp_reference: Option<String>,
-    /// When the next attempt is due, including any delay caused by an open circuit breaker. `null`
-    /// unless the message is queued.
-    #[schema(format = DateTime, required)]
     next_attempt_at: Option<String>,
-    /// The last 100 attempts, oldest first. A page of operations includes at most 500 attempts in
-    /// total.
     attempts: Vec<AttemptView>,
 }
 
 /// The delivery of a message to the customer or the shop.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct MessageDelivery {
-    #[schema(schema_with = STATE)]
     state: &'static str,
-    /// The message ID. It's used as the local part of an email's `Message-ID` and as the
-    /// `webhook-id` sent to a shop.
     pub message_id: String,
-    /// When the next attempt is due, including any delay caused by an open circuit breaker. `null`
-    /// unless the message is queued.
-    #[schema(format = DateTime, required)]
     next_attempt_at: Option<String>,
-    /// The last 100 attempts, oldest first. A page of operations includes at most 500 attempts in
-    /// total.
     attempts: Vec<AttemptView>,
 }
 
 /// One attempt to deliver a message to the ERP, the mail server or a shop.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-#[schema(as = Attempt)]
 struct AttemptView {
-    /// The attempt number, starting at 1.
     number: i32,
-    /// When the attempt started.
-    #[schema(format = DateTime)]
     started_at: String,
-    /// When the attempt ended, or `null` while it is in progress.
-    #[schema(format = DateTime, required)]
     ended_at: Option<String>,
-    #[schema(required, schema_with = OUTCOME)]
     outcome: Option<&'static str>,
-    /// A human-readable description, including any reason that the receiver gave.
-    #[schema(required)]
     detail: Option<String>,
 }
-
-const STATE: SchemaFn = || open_enum(Progress::TEXTS, "The delivery state.");
-pub(crate) const OUTCOME: SchemaFn = || {
-    open_enum_or_null(
-        Outcome::TEXTS,
-        "The outcome, or `null` while the attempt is in progress.",
-    )
-};
 
 /// An outbox message, with the two references of its order.
 #[derive(Queryable)]
