@@ -1,4 +1,5 @@
-//! Lists the pages of `docs/SUMMARY.md` for `main.rs`, which embeds them.
+//! Lists the pages of `docs/SUMMARY.md` for `main.rs`, which embeds them, and the files that those
+//! pages tell their readers to use.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -6,16 +7,21 @@ use std::{env, fs};
 
 const SUMMARY: &str = "../../docs/SUMMARY.md";
 
+/// Each line is `PATH: DESCRIPTION`.
+const FILES: &str = "../../docs/files.txt";
+
 #[expect(
     clippy::disallowed_methods,
     reason = "this is a setting of the build, not of the service"
 )]
 fn main() {
     println!("cargo::rerun-if-changed={SUMMARY}");
+    println!("cargo::rerun-if-changed={FILES}");
+    let files = fs::read_to_string(FILES).expect("the manual has a list of files");
     let summary = fs::read_to_string(SUMMARY).expect("the manual has a summary");
 
     let mut part = "Start here";
-    let mut pages = String::new();
+    let mut entries = Vec::new();
     // The first line is the summary's own title.
     for line in summary.lines().skip(1) {
         if let Some(heading) = line.strip_prefix("# ") {
@@ -28,6 +34,15 @@ fn main() {
         let path = link
             .strip_prefix("../")
             .map_or_else(|| format!("docs/{link}"), str::to_owned);
+        entries.push((part, title, path));
+    }
+    for line in files.lines() {
+        let (path, title) = line.split_once(": ").expect("a file has a description");
+        entries.push(("Files", title, path.to_owned()));
+    }
+
+    let mut pages = String::new();
+    for (part, title, path) in entries {
         let text = format!(r#"include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../{path}"))"#);
         writeln!(
             pages,

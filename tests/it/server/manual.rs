@@ -45,6 +45,17 @@ fn pages() -> Vec<String> {
     captures(r"\]\((.+)\)", &read("docs/SUMMARY.md"))
 }
 
+/// The files that the program has beside the pages, relative to the repository.
+fn files() -> Vec<String> {
+    captures(r"(?m)^(.+?): ", &read("docs/files.txt"))
+}
+
+/// Where the relative links of a Markdown file lead.
+fn link_targets(page: &Path) -> Vec<PathBuf> {
+    let links = captures(r"\]\(([^():\s#]+)[#)]", &read(page));
+    links.iter().map(|link| page.with_file_name(link)).collect()
+}
+
 fn files_below(directory: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory).unwrap() {
@@ -61,13 +72,45 @@ fn files_below(directory: &Path) -> Vec<PathBuf> {
 #[test]
 fn every_page_is_listed_and_its_name_prints_it() {
     let names = captures(r"(?m)^  (\S+)", &run(&["docs"]));
-    assert_eq!(names.len(), pages().len());
+    let pages = pages().into_iter().map(|page| format!("docs/{page}"));
+    let paths: Vec<String> = pages.chain(files()).collect();
+    assert_eq!(names.len(), paths.len());
 
-    for (name, page) in names.iter().zip(pages()) {
-        assert!(
-            run(&["docs", name]) == read(format!("docs/{page}")),
-            "{name}"
-        );
+    for (name, path) in names.iter().zip(paths) {
+        assert!(run(&["docs", name]) == read(path), "{name}");
+    }
+}
+
+#[test]
+fn the_program_has_every_template_and_sample() {
+    let listed: BTreeSet<PathBuf> = files().iter().map(repository::path).collect();
+
+    for directory in [
+        "deploy/backup",
+        "deploy/kubernetes",
+        "deploy/monitoring",
+        "deploy/systemd",
+        "docs/clients",
+        "crates/receiver-test/orders",
+    ] {
+        for file in files_below(&repository::path(directory)) {
+            let is_other = file
+                .extension()
+                .is_some_and(|ending| ending == "md" || ending == "pyc");
+            assert!(
+                is_other || listed.contains(&file),
+                "add {file:?} to docs/files.txt"
+            );
+        }
+    }
+
+    for (name, path) in [
+        ("nginx.conf", "deploy/nginx.conf"),
+        ("alerts.yaml", "deploy/monitoring/alerts.yaml"),
+        ("backup.sh", "deploy/backup/backup.sh"),
+        ("gross.json", "crates/receiver-test/orders/gross.json"),
+    ] {
+        assert!(run(&["docs", name]) == read(path), "{name}");
     }
 }
 
@@ -141,7 +184,14 @@ fn a_release_has_every_page_the_man_pages_and_the_completions() {
     for page in pages() {
         let copy = share.path().join("doc/order-service/docs").join(&page);
         assert!(copy.is_file(), "{page}");
+        for target in link_targets(&copy) {
+            assert!(target.exists(), "{page} links to {target:?}");
+        }
     }
+    let deployment = read(share.path().join("doc/order-service/docs/deployment.md"));
+    assert!(
+        deployment.contains("](../tests/tools/smoke.sh)") && deployment.contains("](#api-keys)")
+    );
     assert!(
         read(share.path().join("man/man1/order-service.1")).contains(r"order\-service\-status(1)")
     );

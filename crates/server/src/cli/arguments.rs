@@ -76,9 +76,9 @@ enum Command {
         #[arg(long)]
         nothing_lost: bool,
     },
-    /// Print a page of the manual, or list the pages.
+    /// Print a page of the manual or a file such as nginx.conf, or list them.
     Docs {
-        /// The page, such as 'runbook', or one of its sections, such as 'runbook#alerts'.
+        /// A page such as 'runbook', a section such as 'runbook#alerts', or a file.
         page: Option<String>,
     },
     /// Print the completion script for a shell.

@@ -6,12 +6,12 @@ use std::io::{Write, stdout};
 
 use super::CliError;
 
-/// A page of the manual.
+/// A page of the manual, or a file that it tells its readers to use.
 #[derive(Debug)]
 pub struct Page {
-    /// The heading above the page in `docs/SUMMARY.md`.
+    /// The heading above the page in `docs/SUMMARY.md`, or "Files".
     pub part: &'static str,
-    /// The page's title in `docs/SUMMARY.md`.
+    /// The page's title in `docs/SUMMARY.md`, or the file's description in `docs/files.txt`.
     pub title: &'static str,
     /// The file, relative to the repository's root.
     pub path: &'static str,
@@ -38,6 +38,7 @@ pub(super) fn run(manual: &[Page], link: Option<&str>) -> Result<(), CliError> {
 fn list(manual: &[Page]) -> Result<(), CliError> {
     let mut out = stdout().lock();
     writeln!(out, "To read a page, run: order-service docs PAGE")?;
+    writeln!(out, "To save a file, run: order-service docs FILE > COPY")?;
 
     for part in manual.chunk_by(|one, next| one.part == next.part) {
         let names: Vec<&str> = part.iter().map(|page| name_of(manual, page)).collect();

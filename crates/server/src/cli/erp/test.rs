@@ -25,7 +25,8 @@ pub(crate) struct Test {
     tenant: TenantId,
     /// A file with a POST /v1/orders body that uses products, tax rates and a currency known to the
     /// ERP. Every test order is a copy of it. The default orders are in EUR and need the products
-    /// MUG (19% tax) and BOOK (7%), plus shipping (19%).
+    /// MUG (19% tax) and BOOK (7%), plus shipping (19%). To start from one of them, run
+    /// 'order-service docs gross.json'.
     #[arg(long, value_name = "FILE")]
     order: Option<PathBuf>,
     /// Test only these rules, separated by commas. The first rule is always tested.
