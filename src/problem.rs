@@ -113,7 +113,7 @@ catalogue! {
          response is stored.";
     OrderNotFound: 404, No, Stored,
         "Order not found",
-        "Check the order ID. Send the corrected request with a new idempotency key.";
+        "Check the order ID. A corrected command needs a new idempotency key.";
     OperationNotFound: 404, No, Stored,
         "Operation not found",
         "Check the operation ID. An operation appears only after its command has committed. If in \
@@ -220,13 +220,13 @@ catalogue! {
          because this response is stored.";
     RefundNotFound: 404, No, Stored,
         "Refund not found",
-        "Check the refund ID. Send the corrected request with a new idempotency key.";
+        "Check the refund ID. A corrected command needs a new idempotency key.";
     ShipmentNotFound: 404, No, Stored,
         "Shipment not found",
-        "Check the shipment ID. Send the corrected request with a new idempotency key.";
+        "Check the shipment ID. A corrected command needs a new idempotency key.";
     PaymentNotFound: 404, No, Stored,
         "Payment not found",
-        "Check the payment ID. Send the corrected request with a new idempotency key.";
+        "Check the payment ID. A corrected command needs a new idempotency key.";
     SkuNotFound: 404, No, NotStored,
         "SKU not found",
         "Check the SKU and its percent-encoding. To create the SKU, call PUT /v1/stock/{sku}.";
@@ -240,7 +240,7 @@ catalogue! {
          idempotency key, because this response is stored.";
     ReservationNotFound: 404, No, Stored,
         "Reservation not found",
-        "Check the reservation ID. Send the corrected request with a new idempotency key.";
+        "Check the reservation ID. A corrected command needs a new idempotency key.";
     ReservationAlreadyReleased: 409, No, Stored,
         "The reservation has expired or has already been released",
         "No action is needed.";

@@ -101,7 +101,9 @@ fn given_variables() -> Result<BTreeMap<String, String>, ConfigError> {
         .ok()
         .and_then(|directory| find_file(&directory))
     {
-        Some(file) => dotenv::parse(&dotenv::read(&file)?)?,
+        Some(file) => dotenv::read(&file)
+            .and_then(|text| dotenv::parse(&text))
+            .map_err(|problem| ConfigError::DotEnv { file, problem })?,
         None => BTreeMap::new(),
     };
     merge(from_file, env::vars_os())

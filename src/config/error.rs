@@ -67,8 +67,10 @@ pub enum ConfigError {
         problem: String,
     },
     /// The file `.env` cannot be used.
-    #[error(".env {problem}")]
+    #[error("{} {problem}", file.display())]
     DotEnv {
+        /// Its path, because it may be in a parent directory.
+        file: std::path::PathBuf,
         /// What is wrong. Never quotes the file, which may hold secrets.
         problem: String,
     },

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::{ConfigError, PROXY, is_relevant};
+use super::{PROXY, is_relevant};
 
 /// A private-use character that replaces `$` during parsing.
 const DOLLAR: char = '\u{f8ff}';
@@ -13,24 +13,22 @@ const DOLLAR: char = '\u{f8ff}';
 const QUOTING: &str = r"put a value with spaces, quotes, '#' or '\' between single quotes, as in NAME='a b\c', or between double quotes if it contains a single one";
 
 /// Rejects an empty file, which may be in the middle of being rewritten.
-pub(super) fn read(file: &Path) -> Result<String, ConfigError> {
+pub(super) fn read(file: &Path) -> Result<String, String> {
     let problem = match connector::text::read_file(file) {
         Ok(text) if !text.is_empty() => return Ok(text),
         Ok(_) => "is empty; remove it, or add a comment".to_owned(),
         Err(cause) => format!("cannot be read ({cause})"),
     };
-    Err(ConfigError::DotEnv { problem })
+    Err(problem)
 }
 
 /// Parses the file without variable expansion.
-pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, ConfigError> {
+pub(super) fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     let mut variables = BTreeMap::new();
     let mut lines = (1..).zip(text.lines());
 
     while let Some((number, line)) = lines.next() {
-        let error = |problem: String| ConfigError::DotEnv {
-            problem: format!("line {number}: {problem}"),
-        };
+        let error = |problem: String| format!("line {number}: {problem}");
         if line.trim_end().contains('\r') {
             let problem =
                 "a carriage return (CR) doesn't end a line; save the file with LF or CRLF";
@@ -154,7 +152,7 @@ mod tests {
     #[test]
     fn an_empty_file_is_rejected() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        assert_snapshot!(read(file.path()).unwrap_err(), @".env is empty; remove it, or add a comment");
+        assert_snapshot!(read(file.path()).unwrap_err(), @"is empty; remove it, or add a comment");
         std::fs::write(&file, "# all are the defaults\n").unwrap();
         assert!(parse(&read(file.path()).unwrap()).unwrap().is_empty());
     }
@@ -218,11 +216,9 @@ mod tests {
             ("ORDERS_SECRET_A='s3cret", "ORDERS_SECRET_A"),
             ("s3cret half= \"x", "NAME=value"),
         ] {
-            let error = parse(&format!("RUST_LOG=warn\n{line}\n"))
-                .unwrap_err()
-                .to_string();
+            let error = parse(&format!("RUST_LOG=warn\n{line}\n")).unwrap_err();
             assert!(
-                error.starts_with(".env line 2: ") && error.contains(cause),
+                error.starts_with("line 2: ") && error.contains(cause),
                 "{error}"
             );
             assert!(!error.contains("s3"), "{error}");

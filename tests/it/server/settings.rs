@@ -48,3 +48,25 @@ fn env_example_is_up_to_date() {
         .expect("it is part of the repository");
     assert_eq!(config::env_example(), committed, "run `make settings`");
 }
+
+#[test]
+fn a_commands_error_is_text_and_gives_the_path_of_the_env_file() {
+    let home = tempfile::tempdir().unwrap();
+    let below = home.path().join("below");
+    std::fs::create_dir(&below).unwrap();
+    std::fs::write(home.path().join(".env"), "no assignment\n").unwrap();
+
+    for (command, start) in [("status", "order-service: "), ("serve", "{")] {
+        let mut program = std::process::Command::new(support::process::binary());
+        program.arg(command).env_clear().env("ORDERS_LOG", "json");
+        let output = program.current_dir(&below).output().unwrap();
+
+        let error = String::from_utf8_lossy(&output.stderr);
+        let file = home.path().canonicalize().unwrap().join(".env");
+        assert!(error.starts_with(start), "{error}");
+        assert!(
+            error.contains(&format!("{} line 1: ", file.display())),
+            "{error}"
+        );
+    }
+}

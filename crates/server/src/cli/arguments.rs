@@ -144,13 +144,25 @@ enum Retention {
 
 /// Runs the subcommand that the arguments of the process name.
 pub(crate) fn main(manual: &[Page]) -> ExitCode {
-    let result = run(parse().command, manual);
-    match result {
+    let command = parse().command;
+
+    // A program reads the log of these. A person reads what any other command prints.
+    let is_unattended = matches!(
+        command,
+        Command::Serve | Command::Relay | Command::Migrate(_) | Command::Retention(_)
+    );
+
+    match run(command, manual) {
         Ok(code) => code,
         // For example `order-service key list | head -1`.
         Err(error) if is_broken_pipe(error.as_ref()) => ExitCode::SUCCESS,
         Err(error) => {
-            logging::write_fatal(config::log_format(), &printable(&error.to_string()));
+            let format = if is_unattended {
+                config::log_format()
+            } else {
+                config::LogFormat::Text
+            };
+            logging::write_fatal(format, &printable(&error.to_string()));
             ExitCode::FAILURE
         }
     }
