@@ -188,12 +188,12 @@ catalogue! {
          reference. Use a new idempotency key, because this response is stored.";
     DuplicatePayment: 409, No, Stored,
         "The order already has a payment with this reference",
-        "If the payment in 'links' has the same amount, no action is needed. Otherwise, the order \
-         gets an issue until you send this payment with a different reference.";
+        "If 'details' lists no differences, no action is needed. If the amount differs, the \
+         order gets an issue until you send this payment with a different reference.";
     DuplicateRefund: 409, No, Stored,
         "The order already has a refund with this externalRefundId",
-        "If the refund in 'links' has the same amount, no action is needed. Otherwise, the order \
-         gets an issue until you send this refund with a different externalRefundId.";
+        "If 'details' lists no differences, no action is needed. If the amount differs, the \
+         order gets an issue until you send this refund with a different externalRefundId.";
     RefundAlreadyWithdrawn: 409, No, Stored,
         "The refund has already been withdrawn",
         "No action is needed. To reinstate the refund, record it again with a different \
@@ -204,8 +204,8 @@ catalogue! {
          because this response is stored.";
     DuplicateReversal: 409, No, Stored,
         "The order already has a reversal with this reference",
-        "If the reversal in the order's history has the same amount, no action is needed. \
-         Otherwise, the order gets an issue until you send this one with a different reference.";
+        "If 'details' lists no differences, no action is needed. If the amount differs, the \
+         order gets an issue until you send this reversal with a different reference.";
     ReversalTooHigh: 409, No, Stored,
         "Reversals would exceed the payment amount",
         "Check the amount, excluding fees, against the limit in 'detail'. Resend with a new \

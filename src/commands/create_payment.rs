@@ -8,6 +8,7 @@ use ledger::{Ledger, LedgerEvent};
 use model::body::Body;
 use rust_decimal::Decimal;
 
+use super::duplicate::Duplicate;
 use super::from_shop::Reportable;
 use super::{Command, Method, Spec, cause, check_message_limit, contradictions, rejected_money};
 use crate::access::api_key::Scope;
@@ -15,12 +16,12 @@ use crate::db::DbError;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::orders::rows::order::OrderRow;
 use crate::orders::rows::order::booked_by_hand::ManualKind;
+use crate::orders::rows::order::{OrderRow, read};
 use crate::orders::rows::payment::{self, Payment, PaymentRow};
 use crate::orders::unrecorded_money::MoneyKind;
 use crate::orders::{Update, stored_ledger};
-use crate::problem::{Code, Links, Problem};
+use crate::problem::{Code, Problem};
 
 mod request;
 
@@ -103,14 +104,20 @@ impl NewPayment {
         let Some(existing) = existing else {
             return Ok(());
         };
-        let detail = "A payment with this reference was already recorded with a different \
-                      idempotency key.";
-        let problem = Problem::about_order(Code::DuplicatePayment, detail, &order.order_id);
-        let links: Links = problem
-            .links
-            .clone()
-            .with("payment", payment_path(&existing));
-        Err(Problem { links, ..problem }.into())
+
+        let row = payment::find(tx.db, &tx.request.tenant_id, &existing)?;
+        let stored: Option<Payment> = row.map(|row| read(&row.document)).transpose()?;
+        let duplicate = Duplicate {
+            code: Code::DuplicatePayment,
+            subject: "A payment with this reference",
+            link: ("payment", payment_path(&existing)),
+            stored: stored.as_ref().unwrap_or(&self.0),
+            remedy: |_| {
+                "To correct a payment, reverse it with POST /v1/reversals, and record it again \
+                 with another reference."
+            },
+        };
+        Err(duplicate.problem(&order.order_id, &self.0).into())
     }
 
     /// What is unpaid of the order, if this payment is more than that.

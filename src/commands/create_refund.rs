@@ -10,6 +10,7 @@ use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
 use super::cancel_order::cancel_as_refunded;
+use super::duplicate::Duplicate;
 use super::from_shop::Reportable;
 use super::{Command, Method, Spec, cause, contradictions, lock_order, rejected_money};
 use crate::access::api_key::Scope;
@@ -18,12 +19,12 @@ use crate::id::TenantId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::orders::rows::order::OrderRow;
+use crate::orders::rows::order::{OrderRow, read};
 use crate::orders::rows::refund::{self, Refund, RefundRow};
 use crate::orders::unrecorded_money::MoneyKind;
 use crate::orders::{Update, erase, lifecycle, stored_ledger};
 use crate::outbox;
-use crate::problem::{Code, Links, Problem};
+use crate::problem::{Code, Problem};
 
 mod request;
 
@@ -187,18 +188,26 @@ impl NewRefund {
         let Some(existing) = existing else {
             return Ok(());
         };
-        let detail = if existing.withdrawn_at.is_some() {
-            "A refund with this externalRefundId was withdrawn, and its ID can't be reused."
-        } else {
-            "A refund with this externalRefundId was already recorded with a different \
-             idempotency key."
+
+        let duplicate = Duplicate {
+            code: Code::DuplicateRefund,
+            subject: "A refund with this externalRefundId",
+            link: ("refund", refund_path(&existing.refund_id)),
+            stored: &read(&existing.document)?,
+            remedy: |field| match field {
+                "returnedVia" => "To change it, call POST /v1/refunds/{refundId}/return.",
+                _ => {
+                    "To correct a refund, call POST /v1/refunds/{refundId}/withdraw, and record \
+                     it again with another externalRefundId."
+                }
+            },
         };
-        let problem = Problem::about_order(Code::DuplicateRefund, detail, &order.order_id);
-        let links: Links = problem
-            .links
-            .clone()
-            .with("refund", refund_path(&existing.refund_id));
-        Err(Problem { links, ..problem }.into())
+        let mut problem = duplicate.problem(&order.order_id, &self.0);
+        if existing.withdrawn_at.is_some() {
+            "A refund with this externalRefundId was withdrawn, and its ID can't be reused."
+                .clone_into(&mut problem.detail);
+        }
+        Err(problem.into())
     }
 
     /// A repayment may name the line whose removal it repays.

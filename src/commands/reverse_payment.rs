@@ -1,13 +1,14 @@
 //! `payments.reverse`: records a chargeback, a bounced direct debit, or that a payment was recorded
 //! by mistake. The customer owes that money again, and goods that have not left wait.
 
-use ledger::{LedgerEvent, ReversedPayment};
-use model::body::{Body, Violations};
+use ledger::{Ledger, LedgerEvent, ReversedPayment};
+use model::body::{Body, Violation, Violations};
 use model::money::Currency;
 use model::payment::Reversal;
 use rust_decimal::Decimal;
 
 use super::create_payment::payment_path;
+use super::duplicate::Duplicate;
 use super::{Command, Method, Spec, cause, contradictions, lock_order, rejected_money};
 use crate::access::api_key::Scope;
 use crate::db::DbError;
@@ -16,8 +17,8 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::issues::of_erp;
-use crate::orders::rows::order::OrderRow;
 use crate::orders::rows::order::reversals::{self, StoredReversal};
+use crate::orders::rows::order::{OrderRow, order_path};
 use crate::orders::rows::order_check::{self, Verdict};
 use crate::orders::rows::payment;
 use crate::orders::{Update, duplicate_payment, erase, lifecycle, stored_ledger};
@@ -97,6 +98,8 @@ pub(super) fn reverse(
         .into_iter()
         .find(|payment| payment.id.as_deref() == payment_id)
         .ok_or_else(no_such_payment)?;
+
+    reject_duplicate(order, &ledger, payment_id, &reversal)?;
 
     let reversed_at = reversal.reversed_at;
     let event = LedgerEvent::PaymentReversed(payment, reversal);
@@ -187,6 +190,39 @@ fn reversal_in(event: &LedgerEvent) -> Result<(&ReversedPayment, &Reversal), DbE
         | LedgerEvent::PaymentWithdrawn(payment, reversal) => Ok((payment, reversal)),
         _ => Err(DbError::Bug("the event takes no payment back".to_owned())),
     }
+}
+
+fn reject_duplicate(
+    order: &OrderRow,
+    ledger: &Ledger,
+    payment_id: Option<&str>,
+    reversal: &Reversal,
+) -> Result<(), Problem> {
+    let mut known = ledger.reversals().iter();
+    let Some(existing) = known.find(|one| one.reversal.reference == reversal.reference) else {
+        return Ok(());
+    };
+
+    let duplicate = Duplicate {
+        code: Code::DuplicateReversal,
+        subject: "A reversal with this reference",
+        link: (
+            "history",
+            format!("{}/history", order_path(&order.order_id)),
+        ),
+        stored: &existing.reversal,
+        remedy: |_| {
+            "A reversal can't be changed. Record a further one with another reference, or money \
+             that came back with POST /v1/payments."
+        },
+    };
+    let mut problem = duplicate.problem(&order.order_id, reversal);
+
+    if existing.payment_id.as_deref() != payment_id {
+        let message = "The recorded reversal is of another payment. Use another reference.";
+        problem.details.push(Violation::new("", "Differs", message));
+    }
+    Err(problem)
 }
 
 /// A reversal names no currency, so only its order shows how many decimals its amount may have.

@@ -322,3 +322,45 @@ async fn the_desk_records_a_first_payment_that_was_rejected(world: World) {
     assert_eq!(shop.order().await["balance"]["paid"], "100");
     assert_eq!(shop.codes().await, [] as [String; 0]);
 }
+
+#[db_test(either)]
+async fn duplicate_money_lists_the_fields_that_differ(world: World) {
+    const EARLIER: &str = "2026-01-01T00:00:00Z";
+    let caller = client(&world);
+
+    // The kind of money, the field with its id, and the one with its time.
+    let rows = [
+        ("payment", "reference", "paidAt"),
+        ("refund", "externalRefundId", "refundedAt"),
+        ("reversal", "reference", "reversedAt"),
+        ("reversal by id", "reference", "reversedAt"),
+    ];
+    for (number, (kind, id, time)) in rows.into_iter().enumerate() {
+        let shop = Shop::with_paid_order(&caller, number).await;
+        let first = json!({id: "a", "amount": "10", time: EARLIER});
+        assert!(shop.report(kind, &first).await.status.is_success());
+
+        for (again, differs) in [
+            (
+                json!({id: "a", "amount": "10.00", time: "2026-01-01T01:00:00+01:00"}),
+                None,
+            ),
+            (json!({id: "a", "amount": "10"}), None),
+            (
+                json!({id: "a", "amount": "7", time: EARLIER}),
+                Some("amount"),
+            ),
+            (
+                json!({id: "a", "amount": "10", time: "2026-02-01T00:00:00Z"}),
+                Some(time),
+            ),
+        ] {
+            let problem = shop.report(kind, &again).await.expect(409).json();
+            let details = problem["details"].as_array().into_iter().flatten();
+            let pointers: Vec<_> = details.map(|detail| detail["pointer"].clone()).collect();
+
+            let expected = differs.map(|field| format!("/{field}"));
+            assert_eq!(pointers, Vec::from_iter(expected), "{kind} {again}");
+        }
+    }
+}
