@@ -1,8 +1,8 @@
-//! Refunds: record and read.
+//! Refunds: record, read and list.
 
 use actix_web::HttpResponse;
 use actix_web::web::Data;
-use ledger::RefundEntry;
+use ledger::{Ledger, RefundEntry};
 use model::body::Body;
 use model::json::Json;
 use serde::Serialize;
@@ -18,7 +18,7 @@ use super::annotations::schemas::{
     self, SchemaFn, command_schemas, decimal_text, impl_schema, one_of,
 };
 use super::balance::decimal;
-use super::http::error::{ApiError, problem_of};
+use super::http::error::ApiError;
 use super::http::idempotent::{CommandResponse, Idempotent};
 use super::http::reader::Reader;
 use super::state::AppState;
@@ -27,7 +27,7 @@ use crate::commands::create_refund::{CreateRefund, refund_path};
 use crate::commands::return_refund::ReturnRefund;
 use crate::commands::withdraw_refund::WithdrawRefund;
 use crate::db::{self, Db, DbError};
-use crate::id::TenantId;
+use crate::id::{OrderId, TenantId};
 use crate::idempotency::response::operation_path;
 use crate::orders::rows::order::order_path;
 use crate::orders::rows::refund::{self, Refund, RefundRow};
@@ -187,52 +187,70 @@ pub(crate) async fn withdraw_refund(
 )]
 pub(crate) async fn get_refund(reader: Reader) -> Result<HttpResponse, ApiError> {
     reader.require(Scope::PaymentsRead)?;
-    let (refund, entry) = reader
+    let refund = reader
         .find(
             find,
             Code::RefundNotFound,
             "There is no refund with this ID.",
         )
         .await?;
-    let content = model::json::parse(refund.document.as_bytes()).map_err(|_| {
-        problem_of(
-            &reader.request,
-            &DbError::Bug("a stored refund is not valid JSON".to_owned()),
-        )
-    })?;
-    Ok(HttpResponse::Ok().json(RefundView {
-        links: Links::default()
-            .with("self", refund_path(&refund.refund_id))
-            .with("order", order_path(&refund.order_id))
-            .with("operation", operation_path(&refund.operation_id)),
-        refund_id: refund.refund_id,
-        status: match refund.withdrawn_at {
-            Some(_) => "withdrawn",
-            None => "refunded",
-        },
-        credited_amount: decimal(entry.as_ref().map_or_default(RefundEntry::credited)),
-        repaid_amount: decimal(entry.map_or_default(|entry| entry.split.repaid)),
-        operation_id: refund.operation_id.into(),
-        created_at: db::rfc3339(refund.created_at),
-        content,
-    }))
+    Ok(HttpResponse::Ok().json(refund))
 }
 
-/// Loads a refund with its entry in the ledger. One that is withdrawn has none.
-fn find(
-    db: &mut Db,
-    tenant_id: &TenantId,
-    refund_id: &str,
-) -> Result<Option<(RefundRow, Option<RefundEntry>)>, DbError> {
+/// List an order's refunds
+///
+/// Returns all of the order's refunds, oldest first, including those that were withdrawn. Refunds
+/// that staff have booked by hand count only in the order's `refundedAmount`.
+#[utoipa::path(
+    get,
+    path = "/v1/orders/{orderId}/refunds",
+    operation_id = "refundsList",
+    tag = "shop: payments and refunds",
+    params(("orderId" = String, Path, description = "The order ID.")),
+    responses(
+        (status = 200, description = "The refunds.", body = RefundList, example = json!({"refunds": [refund_example()]})),
+        ListRefundsErrors,
+    ),
+    security(("apiKey" = ["payments:read"])),
+)]
+pub(crate) async fn list_refunds(reader: Reader) -> Result<HttpResponse, ApiError> {
+    reader.require(Scope::PaymentsRead)?;
+    let list = reader
+        .find(
+            of_order,
+            Code::OrderNotFound,
+            "There is no order with this ID.",
+        )
+        .await?;
+    Ok(HttpResponse::Ok().json(list))
+}
+
+fn find(db: &mut Db, tenant_id: &TenantId, refund_id: &str) -> Result<Option<RefundView>, DbError> {
     db.snapshot(|db| {
         let Some(row) = refund::find(db, tenant_id, refund_id)? else {
             return Ok(None);
         };
         let ledger = stored_ledger::find(db, tenant_id, &row.order_id)?;
-        Ok(Some((
-            row,
-            ledger.and_then(|ledger| ledger.refund(refund_id).cloned()),
-        )))
+        ledger
+            .map(|ledger| RefundView::new(row, &ledger))
+            .transpose()
+    })
+}
+
+fn of_order(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+) -> Result<Option<RefundList>, DbError> {
+    db.snapshot(|db| {
+        let Some(ledger) = stored_ledger::find(db, tenant_id, order_id)? else {
+            return Ok(None);
+        };
+        let refunds = refund::including_withdrawn(db, tenant_id, order_id)?
+            .into_iter()
+            .map(|row| RefundView::new(row, &ledger))
+            .collect::<Result<_, _>>()?;
+        Ok(Some(RefundList { refunds }))
     })
 }
 
@@ -247,6 +265,15 @@ error_responses! {
     ReturnRefundErrors = Command + [RefundNotFound, OrderClosed];
     WithdrawRefundErrors = Command + [RefundNotFound, RefundAlreadyWithdrawn];
     GetRefundErrors = Read + [Forbidden, MalformedRequest, RefundNotFound];
+    ListRefundsErrors = Read + [Forbidden, MalformedRequest, OrderNotFound];
+}
+
+/// The refunds of an order.
+#[derive(Serialize, ToSchema)]
+struct RefundList {
+    /// The refunds, oldest first.
+    #[schema(value_type = Vec<RefundSchema>)]
+    refunds: Vec<RefundView>,
 }
 
 struct RefundSchema;
@@ -275,6 +302,32 @@ struct RefundView {
     content: Json,
     #[schema(schema_with = LINKS)]
     links: Links,
+}
+
+impl RefundView {
+    fn new(row: RefundRow, ledger: &Ledger) -> Result<RefundView, DbError> {
+        let content = model::json::parse(row.document.as_bytes())
+            .map_err(|_| DbError::Bug("a stored refund is not valid JSON".to_owned()))?;
+
+        // A refund that is withdrawn has no entry.
+        let entry = ledger.refund(&row.refund_id);
+        Ok(RefundView {
+            links: Links::default()
+                .with("self", refund_path(&row.refund_id))
+                .with("order", order_path(&row.order_id))
+                .with("operation", operation_path(&row.operation_id)),
+            status: match row.withdrawn_at {
+                Some(_) => "withdrawn",
+                None => "refunded",
+            },
+            credited_amount: decimal(entry.map_or_default(RefundEntry::credited)),
+            repaid_amount: decimal(entry.map_or_default(|entry| entry.split.repaid)),
+            refund_id: row.refund_id,
+            operation_id: row.operation_id.into(),
+            created_at: db::rfc3339(row.created_at),
+            content,
+        })
+    }
 }
 
 const STATUS: SchemaFn = || {

@@ -66,6 +66,7 @@ routes![
     payments::create_reversal,
     refunds::create_refund,
     refunds::get_refund,
+    refunds::list_refunds,
     refunds::withdraw_refund,
     refunds::return_refund,
     shipments::create_shipment,

@@ -372,3 +372,57 @@ async fn a_refund_is_visible_only_to_its_tenant_and_scope(world: World) {
         "OrderNotFound"
     );
 }
+
+#[db_test]
+async fn a_shop_reads_back_the_refunds_of_an_order(world: World) {
+    let teller = teller(&world);
+    let body = with(&json!({"currency": "EUR"}));
+    let created = world
+        .shop()
+        .post("/v1/orders", "o", &body)
+        .await
+        .expect(201)
+        .json();
+    let order_id = created["orderId"].as_str().expect("an id");
+    let payment = json!({"orderId": order_id, "amount": 9, "currency": "EUR", "method": "card"});
+    teller.post("/v1/payments", "p", &payment).await.expect(201);
+
+    let path = format!("/v1/orders/{order_id}/refunds");
+    assert_eq!(
+        teller.get(&path).await.expect(200).json(),
+        json!({"refunds": []})
+    );
+
+    // Each operation links to its refund, also after the response has expired.
+    let mut results = Vec::new();
+    for name in ["first", "second"] {
+        let made = refund(&teller, name, order_id, "1", Some(name))
+            .await
+            .expect(201)
+            .json();
+        world
+            .database()
+            .execute("UPDATE operations SET response_body = NULL");
+
+        let operation = teller
+            .get(made["links"]["operation"].as_str().expect("a path"))
+            .await;
+        assert_eq!(operation.json()["links"]["result"], made["links"]["self"]);
+        results.push(made["links"]["self"].as_str().expect("a path").to_owned());
+    }
+    let withdraw = format!("{}/withdraw", results[0]);
+    teller.post(&withdraw, "w", &json!({})).await.expect(200);
+
+    let expected = [
+        teller.get(&results[0]).await.json(),
+        teller.get(&results[1]).await.json(),
+    ];
+    assert_eq!(
+        [&expected[0]["status"], &expected[1]["status"]],
+        ["withdrawn", "refunded"]
+    );
+    assert_eq!(teller.get(&path).await.json(), json!({"refunds": expected}));
+
+    let stranger = world.caller("other", "teller", &["payments:read"]);
+    assert_eq!(stranger.get(&path).await.error(), "OrderNotFound");
+}

@@ -3,7 +3,7 @@
 // runs it with URL and KEY set.
 
 import { client } from "./hey-api/client.gen.js";
-import { operationsGet, ordersCreate, ordersGet, ordersPut, paymentsCreate, refundsCreate } from "./hey-api/index.js";
+import { operationsGet, ordersCreate, ordersGet, ordersPut, paymentsCreate, refundsCreate, refundsList } from "./hey-api/index.js";
 import type { Operation, OrderInput } from "./hey-api/index.js";
 
 declare const process: { env: Record<string, string> };
@@ -59,6 +59,9 @@ if (result !== `/v1/payments/${paymentId}`) fail("the operation doesn't link to 
 
 const refund = await ok(refundsCreate({ headers: newKey(), body: { orderId, amount: "11.90", currency: "EUR", externalRefundId: "re_1" } }));
 await succeeded(refund);
+
+const { refunds } = await ok(refundsList({ path }));
+if (refunds.length !== 1 || refunds[0].refundId !== refund.refundId) fail("the refund isn't listed", refunds);
 
 const { note, paidAmount, refundedAmount } = await ok(ordersGet({ path }));
 if (`${note} ${paidAmount} ${refundedAmount}` !== "Ring twice 23.8 11.9") fail("the order is wrong", { note, paidAmount, refundedAmount });

@@ -189,6 +189,12 @@ pub const READS: &[ReadRecipe] = &[
         ("payments", "document"),
     ),
     read(
+        "refundsList",
+        &[AN_ORDER, REFUNDED],
+        "/v1/orders/{orderId}/refunds",
+        ("refunds", "document"),
+    ),
+    read(
         "refundsGet",
         &[AN_ORDER, REFUNDED],
         "/v1/refunds/{refundId}",
@@ -781,6 +787,12 @@ pub const REJECTIONS: &[Rejection] = &[
         Code::PaymentNotFound,
         &[],
         get("/v1/payments/nothing"),
+    ),
+    rejection(
+        "refundsList",
+        Code::OrderNotFound,
+        &[],
+        get("/v1/orders/nothing/refunds"),
     ),
     rejection(
         "refundsGet",
