@@ -67,7 +67,7 @@ systemd-run --unit=other --uid=order-service --working-directory=/var/lib/order-
 sed -i 's/^    server 127.0.0.1:8080\(.*\)/&\n    server 127.0.0.1:8081\1/' /etc/nginx/sites-enabled/order-service
 grep -q 8081 /etc/nginx/sites-enabled/order-service
 systemctl reload nginx
-key=$(runuser -u order-service -- order-service key add --tenant acme --client second-shop --scopes orders:write)
+key=$(runuser -u order-service -- order-service key add --tenant acme-test --client second-shop --scopes orders:write)
 order() {
     curl --fail --silent --retry 60 --retry-all-errors --retry-delay 1 --write-out '\n' "$1/v1/orders" \
         --cacert /etc/ssl/orders.example.pem --resolve orders.example:443:127.0.0.1 \
