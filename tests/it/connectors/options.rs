@@ -62,8 +62,6 @@ fn remote(kind: &str) -> String {
 
 #[test]
 fn erp_show_prints_what_erp_set_was_given() {
-    let operator = Operator::new();
-
     for (kind, options) in [
         (
             "odoo",
@@ -89,6 +87,7 @@ fn erp_show_prints_what_erp_set_was_given() {
              --header X-Api-Key=ORDERS_SECRET_HOOK --time-zone Asia/Tokyo",
         ),
     ] {
+        let operator = Operator::new();
         operator.connect(kind, options);
         assert_eq!(operator.show(), format!("{} {options}", remote(kind)));
     }

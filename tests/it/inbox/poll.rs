@@ -67,6 +67,10 @@ impl Behaviour for Api {
 
     fn execute(&mut self, request: &Request) -> String {
         self.urls.push(request.path.clone());
+        if Self::name(request) == "/wp-json/" {
+            return http_response(200, "", r#"{"timezone_string":"Europe/Bratislava"}"#);
+        }
+
         let authorization = if self.removes_header {
             ""
         } else {
@@ -183,8 +187,6 @@ impl Api {
             vec![
                 json!({"topic": "order.created", "status": self.hook_status, "delivery_url": self.hook}),
             ]
-        } else if path == "/wp-json/" {
-            return http_response(200, "", r#"{"timezone_string":"Europe/Bratislava"}"#);
         } else {
             self.changed(&request.path)
         };
