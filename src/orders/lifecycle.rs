@@ -203,7 +203,7 @@ pub fn backlog(
 ) -> Result<ErpBacklog, DbError> {
     // The messages that the sale may lack: the open ones, and those with an attempt after the read.
     let attempts_ended_after_read = attempts::table
-        .filter(attempts::tenant_id.eq(outbox::tenant_id))
+        .filter(attempts::tenant_id.eq(tenant_id))
         .filter(attempts::message_id.eq(outbox::message_id))
         .filter(attempts::ended_at.gt(read_at));
     let messages: Vec<(Kind, State)> = on_db!(db, |conn| outbox::table

@@ -93,8 +93,9 @@ pub fn find(
             issues::external_order_id.eq(coalesce(orders::external_order_id, orders::order_id)),
         );
 
+    // Citus refuses the statement unless this table too is compared with the tenant itself.
     let late_attempts = attempts::table
-        .filter(attempts::tenant_id.eq(outbox::tenant_id))
+        .filter(attempts::tenant_id.eq(tenant_id))
         .filter(attempts::message_id.eq(outbox::message_id))
         .filter(attempts::ended_at.gt(read_at));
     let late_messages = outbox::table
