@@ -11,7 +11,7 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 export PATH := $(PATH):/usr/sbin
 
 .DEFAULT_GOAL := help
-.PHONY: help run example demo build docs test test-erp test-odoo test-odoo-short test-shop test-server package archive notices sbom test-breaks test-clients test-desk simulate simulate-api bench bench-wide bench-growth bench-statement bench-stock bench-idle bench-odoo dist chaos lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
+.PHONY: help run example demo build docs test test-citus test-erp test-odoo test-odoo-short test-shop test-server package archive notices sbom test-breaks test-clients test-desk simulate simulate-api bench bench-wide bench-growth bench-statement bench-stock bench-idle bench-odoo dist chaos lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
 
 ##@ Everyday
 
@@ -78,6 +78,11 @@ test-desk: ## run the browser tests of the operator UI (installs Chromium, and a
 	@sh tests/tools/need-chromium.sh
 	@sh tests/tools/need-identity-provider.sh
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test e2e -- desk::
+
+test-citus: ## run the PostgreSQL tests on a Citus coordinator and two workers (needs the Citus extension; option: ONLY="books:: inbox::")
+	@sh tests/tools/need-python.sh
+	@sh tests/tools/need-matrix.sh
+	@CARGO="$(CARGO)" sh tests/tools/test-citus.sh $(ONLY)
 
 test-erp: ## run the end-to-end tests against Tryton (set up in target/; needs Python 3.11)
 	@sh tests/tools/need-postgres.sh

@@ -19,6 +19,7 @@ use diesel::sql_types::{Array, Integer};
 use diesel::{Connection, PgConnection, QueryResult, RunQueryDsl};
 use server::app::migrate;
 
+use super::citus::{self, Citus};
 use super::database::Database;
 use super::needs;
 use super::ports::free_port;
@@ -59,10 +60,14 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// The server that all tests of this process share, started on first use.
+    /// The server that all tests of this process share, started on first use. In a run on
+    /// [`Citus`], that's the coordinator.
     pub fn shared() -> &'static Self {
         static CLUSTER: OnceLock<Cluster> = OnceLock::new();
         needs::assert_test_name_contains("postgres");
+        if citus::is_enabled() {
+            return Citus::shared().coordinator();
+        }
 
         // SCRAM hashes the password 4,096 times for every connection, a large part of a short
         // test. The other servers keep it covered.
@@ -103,7 +108,7 @@ impl Cluster {
         cluster
     }
 
-    fn start(initdb_options: &str, settings: &[&str], volume: Option<&Path>) -> Self {
+    pub(crate) fn start(initdb_options: &str, settings: &[&str], volume: Option<&Path>) -> Self {
         let programs = needs::postgres();
 
         let home = tempfile::Builder::new()
@@ -302,6 +307,37 @@ impl Cluster {
             "postgres://postgres:{}@{hosts}/{name}?target_session_attrs=read-write",
             self.password
         )
+    }
+
+    /// The port on which it listens, on 127.0.0.1.
+    pub fn port(&self) -> u16 {
+        self.port
+    }
+
+    /// Lets this server log in to these servers as their superuser.
+    pub(crate) fn learn_passwords(&self, servers: &[Self]) {
+        let entry = |server: &Self| format!("*:{}:*:postgres:{}\n", server.port, server.password);
+        let file = self.home.join(".pgpass");
+
+        fs::write(&file, servers.iter().map(entry).collect::<String>())
+            .expect("the directory is writable");
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).expect("the file is ours");
+        give_to_server(&file);
+    }
+
+    /// Ends all connections to a database, and refuses new ones.
+    pub fn close_database(&self, name: &str) {
+        self.execute(&format!(
+            "ALTER DATABASE \"{name}\" ALLOW_CONNECTIONS false"
+        ));
+        self.execute(&format!(
+            "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE datname = '{name}'"
+        ));
+    }
+
+    /// Undoes [`Cluster::close_database`].
+    pub fn open_database(&self, name: &str) {
+        self.execute(&format!("ALTER DATABASE \"{name}\" ALLOW_CONNECTIONS true"));
     }
 
     /// The directory that holds `data` and `log`.

@@ -22,6 +22,7 @@ use serde_json::{Map, Value};
 use server::app::migrate;
 use tempfile::TempDir;
 
+use super::citus::{self, Citus};
 use super::cluster::Cluster;
 use super::settings::config;
 
@@ -73,6 +74,9 @@ impl Database {
                     .expect("the directory is writable");
                 database
             }
+            Dialect::Postgres if citus::is_enabled() => {
+                Self::postgres(Citus::shared().migrated_database())
+            }
             Dialect::Postgres => Self::postgres(Cluster::shared().clone_template()),
         }
     }
@@ -81,6 +85,9 @@ impl Database {
     pub fn empty(dialect: Dialect) -> Self {
         match dialect {
             Dialect::Sqlite => Self::sqlite(),
+            Dialect::Postgres if citus::is_enabled() => {
+                Self::postgres(Citus::shared().empty_database())
+            }
             Dialect::Postgres => Self::postgres(Cluster::shared().empty_database()),
         }
     }
@@ -218,7 +225,11 @@ impl Database {
 impl Drop for Database {
     fn drop(&mut self) {
         if let Place::Postgres { name: Some(name) } = &self.place {
-            let dropped = Cluster::shared().drop_database(name);
+            let mut dropped = Cluster::shared().drop_database(name);
+            if citus::is_enabled() {
+                dropped = dropped.and(Citus::shared().drop_on_workers(name));
+            }
+
             // A second panic would abort the test run and hide the first.
             assert!(
                 dropped.is_ok() || std::thread::panicking(),

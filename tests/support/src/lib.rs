@@ -2,6 +2,7 @@
 //! and fault injection. See `README.md`.
 
 pub mod checks;
+pub mod citus;
 pub mod cluster;
 pub mod conformance;
 pub mod connectors;
