@@ -12,7 +12,7 @@ use crate::db::schema::{issues, orders};
 use crate::db::{Db, DbError, LOCK_WAIT};
 use crate::id::TenantId;
 use crate::orders::rows::order::OrderRow;
-use crate::{of_order, on_db};
+use crate::{load_of_all_tenants, of_order, on_db};
 
 /// The most orders that one call of [`changed_orders`] returns.
 const MAX_CHANGED_ORDERS: i64 = 1_000;
@@ -57,17 +57,20 @@ pub fn changed_orders(db: &mut Db) -> Result<Vec<OrderKey>, DbError> {
         // A recheck could not take an order off this list while its change is dated in the future.
         .filter(orders::updated_at.le(now));
 
-    let changed: Vec<(TenantId, String, String)> = on_db!(db, |conn| issues::table
-        .filter(is_open())
-        .filter(exists(order_changed_since_check))
-        .select((
-            issues::tenant_id,
-            issues::channel,
-            issues::external_order_id.assume_not_null()
-        ))
-        .distinct()
-        .limit(MAX_CHANGED_ORDERS)
-        .load(conn))?;
+    let changed: Vec<(TenantId, String, String)> = load_of_all_tenants!(
+        db,
+        issues::tenant_id,
+        issues::table
+            .filter(is_open())
+            .filter(exists(order_changed_since_check))
+            .select((
+                issues::tenant_id,
+                issues::channel,
+                issues::external_order_id.assume_not_null()
+            ))
+            .distinct()
+            .limit(MAX_CHANGED_ORDERS)
+    )?;
 
     let keys = changed
         .iter()

@@ -8,13 +8,10 @@ use diesel::sql_types::{Bool, Text, Timestamp};
 
 use crate::connections::connection::Destination;
 use crate::db::schema::{connections, outbox};
-use crate::db::{self, Db, DbError};
+use crate::db::{self, Db, DbError, Waiting};
 use crate::id::TenantId;
 use crate::on_db;
 use crate::outbox::{PENDING, Queue, State};
-
-/// Another transaction may write a time that is based on a slightly later "now" than ours.
-const CLOCK_MARGIN: Duration = Duration::from_secs(10);
 
 #[derive(QueryableByName)]
 struct DueQueue {
@@ -133,10 +130,9 @@ fn has_due_sql(tenant_id: &str, destination: &str, now: &str) -> String {
 /// written. Waiting messages become due, open circuit breakers allow a probe, and leases get one
 /// more `lease`, because their relay may be alive. Returns the number of messages changed.
 pub(super) fn clamp(db: &mut Db, max_delay: Duration, lease: Duration) -> Result<usize, DbError> {
-    let now = db.now()?;
-    let limit = now + max_delay + CLOCK_MARGIN;
+    let Waiting { now, horizon } = Waiting::from_now(db, max_delay)?;
     on_db!(&mut *db, |conn| diesel::update(
-        connections::table.filter(connections::paused_until.gt(limit))
+        connections::table.filter(connections::paused_until.gt(horizon))
     )
     .set(connections::paused_until.eq(now))
     .execute(conn))?;
@@ -144,7 +140,7 @@ pub(super) fn clamp(db: &mut Db, max_delay: Duration, lease: Duration) -> Result
     let due_at = case_when(outbox::state.eq(State::Leased), at(now + lease)).otherwise(at(now));
     let too_late = outbox::table
         .filter(sql::<Bool>(PENDING))
-        .filter(outbox::next_attempt_at.gt(limit));
+        .filter(outbox::next_attempt_at.gt(horizon));
     Ok(on_db!(db, |conn| diesel::update(too_late)
         .set(outbox::next_attempt_at.eq(due_at))
         .execute(conn))?)

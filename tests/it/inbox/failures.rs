@@ -159,9 +159,10 @@ async fn a_new_event_of_the_order_ends_the_retry_delay(world: World) {
     let (shop, inbox) = (with_failing_payments(&world).await, inbox(&world, &[]));
     send_paid(&world, &shop, 8, "Here").await;
     world.database().execute("DROP INDEX only_one");
-    world
-        .database()
-        .execute("UPDATE inbox_events SET due_at = '2999-01-01 00:00:00' WHERE due_at IS NOT NULL");
+    world.database().execute(&format!(
+        "UPDATE inbox_events SET due_at = {} WHERE due_at IS NOT NULL",
+        crate::server::retention::clock_plus(world.database(), 600)
+    ));
     for payments in [1, 2] {
         inbox.poll_once().await.expect("the database works");
         work(&world, &inbox).await;

@@ -156,9 +156,10 @@ impl Inbox {
                 .await
                 .inspect_err(|_| self.note_outage())?;
         }
+        let interval = self.poll_interval;
         self.pools
             .reads
-            .run(shop_poll::with_poll_due)
+            .run(move |db| shop_poll::with_poll_due(db, interval))
             .await
             .inspect_err(|_| self.note_outage())
     }

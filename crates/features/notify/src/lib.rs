@@ -68,26 +68,40 @@ impl Notifier {
 
     /// Runs until the future is dropped. A slow recipient holds up no other.
     pub async fn run(self) {
-        let due = async || self.pools.reads.run(recipients::due).await;
+        let due = async || self.due().await;
         let check = async |recipient: Recipient| self.check(recipient).await;
         background::keyed("notifications", TICK, due, Recipient::name, check).await;
     }
 
     /// Checks each recipient that is due, once.
     pub async fn run_once(&self) -> Result<(), DbError> {
-        for recipient in self.pools.reads.run(recipients::due).await? {
+        for recipient in self.due().await? {
             Box::pin(self.check(recipient)).await?;
         }
         Ok(())
     }
 
+    /// A claim outlasts the attempt, so that no other process sends the same notification.
+    fn hold(&self) -> Duration {
+        self.timeout + CHECK_INTERVAL
+    }
+
+    fn longest_wait(&self) -> Duration {
+        self.hold().max(self.interval)
+    }
+
+    async fn due(&self) -> Result<Vec<Recipient>, DbError> {
+        let longest_wait = self.longest_wait();
+        let due = move |db: &mut Db| recipients::due(db, longest_wait);
+        self.pools.reads.run(due).await
+    }
+
     async fn check(&self, recipient: Recipient) -> Result<(), DbError> {
-        // The claim outlasts the attempt, so that no other process sends the same notification.
-        let hold = self.timeout + CHECK_INTERVAL;
+        let (hold, longest_wait) = (self.hold(), self.longest_wait());
         let claimed = self
             .pools
             .writes
-            .run(move |db| recipients::claim(db, &recipient, hold))
+            .run(move |db| recipients::claim(db, &recipient, hold, longest_wait))
             .await?;
         let Some(mut recipient) = claimed else {
             return Ok(());

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use diesel::prelude::*;
 use order_service::db::schema::recipients;
-use order_service::db::{Db, DbError, Timestamp};
+use order_service::db::{Db, DbError, Timestamp, Waiting};
 use order_service::id::TenantId;
-use order_service::{on_db, text_enum};
+use order_service::{claim, is_due, load_of_all_tenants, on_db, text_enum};
 
 text_enum! {
     /// How a recipient is notified.
@@ -96,11 +96,14 @@ pub fn of_tenant(db: &mut Db, tenant_id: &TenantId) -> Result<Vec<Recipient>, Db
 }
 
 /// The recipients whose next check is due.
-pub(super) fn due(db: &mut Db) -> Result<Vec<Recipient>, DbError> {
-    let due = recipients::table.filter(recipients::next_check_at.le(db.now()?));
-    Ok(on_db!(db, |conn| due
-        .select(Recipient::as_select())
-        .load(conn))?)
+pub(super) fn due(db: &mut Db, longest_wait: Duration) -> Result<Vec<Recipient>, DbError> {
+    let waiting = Waiting::from_now(db, longest_wait)?;
+    let due = recipients::table.filter(is_due!(recipients::next_check_at, waiting));
+    load_of_all_tenants!(
+        db,
+        recipients::tenant_id,
+        due.select(Recipient::as_select())
+    )
 }
 
 /// Claims a due check for the time `hold`. Returns the current row, or `None` if another process
@@ -109,16 +112,11 @@ pub(super) fn claim(
     db: &mut Db,
     recipient: &Recipient,
     hold: Duration,
+    longest_wait: Duration,
 ) -> Result<Option<Recipient>, DbError> {
-    let now = db.now()?;
+    let waiting = Waiting::from_now(db, longest_wait)?;
     let row = recipients::table.find((&recipient.tenant_id, &recipient.address));
-    Ok(on_db!(db, |conn| diesel::update(
-        row.filter(recipients::next_check_at.le(now))
-    )
-    .set(recipients::next_check_at.eq(now + hold))
-    .returning(Recipient::as_select())
-    .get_result(conn)
-    .optional())?)
+    claim!(db, row, recipients::next_check_at, waiting, for hold, returning Recipient::as_select())
 }
 
 /// Stores the result of a check, and schedules the next after `pause`.

@@ -53,6 +53,9 @@ use unimported::Fetched;
 /// How often to check for rounds that are due.
 const TICK: Duration = Duration::from_secs(1);
 
+/// Far longer than a round is usually leased. Two rounds at once could write a delta twice.
+const LONGEST_LEASE: Duration = Duration::from_hours(1);
+
 /// The figures that are stored in one transaction, which blocks reservations of their SKUs.
 const STORED_AT_ONCE: usize = 200;
 
@@ -150,14 +153,14 @@ impl StockSyncer {
 
     /// Runs until the future is dropped, which is safe at any point. A slow shop holds up no other.
     pub async fn run(self) {
-        let due = async || self.pools.reads.run(syncs::due).await;
+        let due = async || self.due().await;
         let round = async |sync: StockSync| self.round(sync).await;
         background::keyed("stock sync", TICK, due, StockSync::name, round).await;
     }
 
     /// Runs each round that is due, once.
     pub async fn run_once(&self) -> Result<(), DbError> {
-        for sync in self.pools.reads.run(syncs::due).await? {
+        for sync in self.due().await? {
             Box::pin(self.round(sync)).await?;
         }
         Ok(())
@@ -188,12 +191,26 @@ impl StockSyncer {
         Ok(plan::plan(&facts))
     }
 
+    /// Another process may have other settings, and its round must not be taken for a wrong clock.
+    /// So this is never shorter than [`LONGEST_LEASE`].
+    fn longest_wait(&self) -> Duration {
+        LONGEST_LEASE
+            .max(self.lease + self.settle)
+            .max(self.interval)
+    }
+
+    async fn due(&self) -> Result<Vec<StockSync>, DbError> {
+        let longest_wait = self.longest_wait();
+        let due = move |db: &mut Db| syncs::due(db, longest_wait);
+        self.pools.reads.run(due).await
+    }
+
     async fn round(&self, sync: StockSync) -> Result<(), DbError> {
-        let hold = self.lease + self.settle;
+        let (hold, longest_wait) = (self.lease + self.settle, self.longest_wait());
         let claimed = self
             .pools
             .writes
-            .run(move |db| syncs::claim(db, &sync, hold))
+            .run(move |db| syncs::claim(db, &sync, hold, longest_wait))
             .await?;
         let Some(lease) = claimed else { return Ok(()) };
         let invalid = |error: serde_json::Error| {

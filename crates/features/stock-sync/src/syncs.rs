@@ -5,9 +5,9 @@ use std::time::Duration;
 use diesel::prelude::*;
 use order_service::connections::shop::stock_syncs::StockSync;
 use order_service::db::schema::stock_syncs as syncs;
-use order_service::db::{Db, DbError, Timestamp};
+use order_service::db::{Db, DbError, Timestamp, Waiting};
 use order_service::id::TenantId;
-use order_service::on_db;
+use order_service::{claim, is_due, load_of_all_tenants, on_db};
 
 /// The right to run a round.
 #[derive(Clone, Debug)]
@@ -131,29 +131,33 @@ fn is_active() -> _ {
 }
 
 /// The syncs whose next round is due.
-pub fn due(db: &mut Db) -> Result<Vec<StockSync>, DbError> {
+pub fn due(db: &mut Db, longest_wait: Duration) -> Result<Vec<StockSync>, DbError> {
+    let waiting = Waiting::from_now(db, longest_wait)?;
     let due = syncs::table
         .filter(is_active())
-        .filter(syncs::next_round_at.le(db.now()?));
-    Ok(on_db!(db, |conn| due
-        .select(StockSync::as_select())
-        .load(conn))?)
+        .filter(is_due!(syncs::next_round_at, waiting));
+    load_of_all_tenants!(db, syncs::tenant_id, due.select(StockSync::as_select()))
 }
 
 /// Claims a due round for the time `hold`. Returns `None` if another process was first.
-pub fn claim(db: &mut Db, sync: &StockSync, hold: Duration) -> Result<Option<Lease>, DbError> {
-    let now = db.now()?;
+pub fn claim(
+    db: &mut Db,
+    sync: &StockSync,
+    hold: Duration,
+    longest_wait: Duration,
+) -> Result<Option<Lease>, DbError> {
+    let waiting = Waiting::from_now(db, longest_wait)?;
     let token = uuid::Uuid::new_v4().simple().to_string();
-    let row = syncs::table.find((&sync.tenant_id, &sync.channel));
-    let due = row.filter(is_active()).filter(syncs::next_round_at.le(now));
-    let claimed: Option<(StockSync, String)> = on_db!(db, |conn| diesel::update(due)
-        .set((
-            syncs::lease_token.eq(&token),
-            syncs::next_round_at.eq(now + hold)
-        ))
-        .returning((StockSync::as_select(), syncs::unverified))
-        .get_result(conn)
-        .optional())?;
+    let row = syncs::table
+        .find((&sync.tenant_id, &sync.channel))
+        .filter(is_active());
+
+    let claimed: Option<(StockSync, String)> = claim!(
+        db, row, syncs::next_round_at, waiting,
+        for hold,
+        set syncs::lease_token.eq(&token),
+        returning (StockSync::as_select(), syncs::unverified)
+    )?;
     Ok(claimed.map(|(sync, unverified)| Lease {
         sync,
         unverified,

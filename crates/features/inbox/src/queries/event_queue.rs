@@ -8,19 +8,25 @@ use diesel::prelude::*;
 use order_service::connections::shop::events::{Event, Source, first_pending, is_pending};
 use order_service::connections::shop::{OrderKey, Shop, is_connected};
 use order_service::db::schema::{inbox_events as events, shops};
-use order_service::db::{Db, DbError, Timestamp};
+use order_service::db::{Db, DbError, Timestamp, Waiting};
 use order_service::id::TenantId;
-use order_service::{of_order, on_db};
+use order_service::{is_due, load_of_all_tenants, of_order, on_db};
+
+/// No event is [deferred](defer) for this long.
+const LONGEST_WAIT: Duration = Duration::from_mins(10);
 
 /// The tenants and channels that have an event due.
 fn channels_due(db: &mut Db) -> Result<Vec<(TenantId, String)>, DbError> {
-    let now = db.now()?;
-    Ok(on_db!(db, |conn| events::table
-        .filter(is_pending())
-        .filter(events::due_at.le(now))
-        .select((events::tenant_id, events::channel))
-        .distinct()
-        .load(conn))?)
+    let waiting = Waiting::from_now(db, LONGEST_WAIT)?;
+    load_of_all_tenants!(
+        db,
+        events::tenant_id,
+        events::table
+            .filter(is_pending())
+            .filter(is_due!(events::due_at, waiting))
+            .select((events::tenant_id, events::channel))
+            .distinct()
+    )
 }
 
 /// The event of a shop to process next.
@@ -28,12 +34,12 @@ fn channels_due(db: &mut Db) -> Result<Vec<(TenantId, String)>, DbError> {
 /// If the oldest due event is behind a deferred one of the same order, it returns that one. So
 /// news about an order ends its wait, and never overtakes it.
 pub fn next(db: &mut Db, shop: &Shop) -> Result<Option<Event>, DbError> {
-    let now = db.now()?;
+    let waiting = Waiting::from_now(db, LONGEST_WAIT)?;
     let due: Option<Event> = on_db!(&mut *db, |conn| events::table
         .filter(events::tenant_id.eq(&shop.tenant_id))
         .filter(events::channel.eq(&shop.channel))
         .filter(is_pending())
-        .filter(events::due_at.le(now))
+        .filter(is_due!(events::due_at, waiting))
         .order((events::received_at, events::event_id))
         .select(Event::as_select())
         .first(conn)

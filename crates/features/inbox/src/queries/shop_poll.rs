@@ -7,19 +7,19 @@ use std::time::Duration;
 use diesel::prelude::*;
 use order_service::connections::shop::{Shop, is_connected};
 use order_service::db::schema::{orders, refunds, shops};
-use order_service::db::{Db, DbError, Timestamp};
-use order_service::on_db;
+use order_service::db::{Db, DbError, Timestamp, Waiting};
 use order_service::orders::rows::order::{Fulfilment, Status};
+use order_service::{claim, is_due, on_db};
 
-/// The shops whose next poll is due.
-pub fn with_poll_due(db: &mut Db) -> Result<Vec<Shop>, DbError> {
-    let now = db.now()?;
+/// The shops whose next poll is due. No poll waits for longer than the `interval`.
+pub fn with_poll_due(db: &mut Db, interval: Duration) -> Result<Vec<Shop>, DbError> {
+    let waiting = Waiting::from_now(db, interval)?;
     Ok(on_db!(db, |conn| shops::table
         .filter(shops::url.is_not_null())
         .filter(shops::api_key_name.is_not_null())
         .filter(is_connected())
         .filter(shops::paused_at.is_null())
-        .filter(shops::next_poll_at.le(now))
+        .filter(is_due!(shops::next_poll_at, waiting))
         .select(Shop::as_select())
         .load(conn))?)
 }
@@ -27,16 +27,11 @@ pub fn with_poll_due(db: &mut Db) -> Result<Vec<Shop>, DbError> {
 /// Claims a due poll by scheduling the next one. Returns the current row, or `None` if another
 /// process was first.
 pub fn claim_poll(db: &mut Db, shop: &Shop, interval: Duration) -> Result<Option<Shop>, DbError> {
-    let now = db.now()?;
-    let due = shops::table
+    let waiting = Waiting::from_now(db, interval)?;
+    let row = shops::table
         .find((&shop.tenant_id, &shop.channel))
-        .filter(is_connected())
-        .filter(shops::next_poll_at.le(now));
-    Ok(on_db!(db, |conn| diesel::update(due)
-        .set(shops::next_poll_at.eq(now + interval))
-        .returning(Shop::as_select())
-        .get_result(conn)
-        .optional())?)
+        .filter(is_connected());
+    claim!(db, row, shops::next_poll_at, waiting, for interval, returning Shop::as_select())
 }
 
 /// Schedules a poll after `delay`, unless one is due earlier.
