@@ -5,9 +5,10 @@
 use std::collections::BTreeMap;
 
 use diesel::connection::SimpleConnection;
+use diesel::dsl::sql;
 use diesel::prelude::*;
 use diesel::sql_query;
-use diesel::sql_types::{Array, Integer, Text};
+use diesel::sql_types::{Array, Bool, Integer, Text};
 
 use super::schema::tenants;
 use super::{Db, DbError};
@@ -19,14 +20,26 @@ use crate::on_db;
 pub(super) const SEQUENTIAL_MODE: &str = "SET LOCAL citus.multi_shard_modify_mode = 'sequential'";
 
 /// Small tables that are read before the tenant is known. Every node gets a full copy.
-const REFERENCE_TABLES: [&str; 6] = [
-    "tenants",
-    "clients",
-    "api_keys",
-    "desk_sessions",
-    "people",
-    "shops",
-];
+const REFERENCE_TABLES: [&str; 5] = ["tenants", "clients", "api_keys", "desk_sessions", "people"];
+
+/// Whether `shops` is a reference table, as releases up to 1.1 made it. It belongs on the coordinator
+/// alone: a webhook finds its shop before the tenant is known, and then locks that row, and a poll
+/// writes it. In a reference table, both would need every worker.
+const IS_SHOPS_COPIED: &str = "EXISTS (SELECT FROM pg_dist_partition \
+    WHERE logicalrelid = to_regclass('shops') AND repmodel = 't')";
+
+/// Moves `shops` to the coordinator. Citus converts no table that has a foreign key.
+const LOCALISE_SHOPS: &str = "DO $$ DECLARE names TEXT[]; definitions TEXT[]; BEGIN \
+    SELECT array_agg(conname), array_agg(pg_get_constraintdef(oid)) INTO names, definitions \
+    FROM pg_constraint WHERE conrelid = 'shops'::regclass AND contype = 'f'; \
+    FOR n IN 1..cardinality(names) LOOP \
+        EXECUTE format('ALTER TABLE shops DROP CONSTRAINT %I', names[n]); \
+    END LOOP; \
+    PERFORM undistribute_table('shops'); \
+    FOR n IN 1..cardinality(names) LOOP \
+        EXECUTE format('ALTER TABLE shops ADD CONSTRAINT %I %s', names[n], definitions[n]); \
+    END LOOP; \
+END $$";
 
 /// Selects one undistributed table, preferring those that reference no other undistributed table.
 /// Creation order is no guide, because a restore creates tables alphabetically.
@@ -82,7 +95,7 @@ pub fn of_all_tenants<T>(
                 Err(error) => {
                     log::warn!(
                         tenant:% = tenant_id, tenants = tenants_of_worker.len(), error:%;
-                        "a Citus worker has failed; the deliveries of its tenants wait"
+                        "a Citus worker has failed; the work of its tenants waits"
                     );
                     // Each further tenant of this worker would cost another failed connection.
                     break;
@@ -134,11 +147,21 @@ pub(super) fn configure_session(conn: &mut PgConnection) -> QueryResult<()> {
 
 /// Whether [`distribute`] has nothing left to do. Queries only the coordinator.
 pub(super) fn is_distributed(conn: &mut PgConnection) -> QueryResult<bool> {
-    Ok(tables(conn, NEXT_TO_DISTRIBUTE)?.is_empty() && tables(conn, WITH_LOCAL_ROWS)?.is_empty())
+    Ok(tables(conn, NEXT_TO_DISTRIBUTE)?.is_empty()
+        && tables(conn, WITH_LOCAL_ROWS)?.is_empty()
+        && !is_shops_copied(conn)?)
+}
+
+fn is_shops_copied(conn: &mut PgConnection) -> QueryResult<bool> {
+    diesel::select(sql::<Bool>(IS_SHOPS_COPIED)).get_result(conn)
 }
 
 /// Distributes the tables that are still local, inside the caller's transaction.
 pub(super) fn distribute(conn: &mut PgConnection) -> QueryResult<()> {
+    if is_shops_copied(conn)? {
+        conn.batch_execute(LOCALISE_SHOPS)?;
+    }
+
     while let Some(Table { name }) = tables(conn, NEXT_TO_DISTRIBUTE)?.pop() {
         let statement = match name.as_str() {
             name if REFERENCE_TABLES.contains(&name) => {
@@ -162,7 +185,8 @@ pub(super) fn distribute(conn: &mut PgConnection) -> QueryResult<()> {
 }
 
 /// The service's tables that match `condition`. The migrations table is left out, so that a
-/// process can start while a worker is down, and so are foreign tables without a `tenant_id`.
+/// process can start while a worker is down, and so are [`shops`](IS_SHOPS_COPIED) and foreign
+/// tables without a `tenant_id`.
 fn tables(conn: &mut PgConnection, condition: &str) -> QueryResult<Vec<Table>> {
     sql_query(format!(
         "WITH ours AS ( \
@@ -171,7 +195,7 @@ fn tables(conn: &mut PgConnection, condition: &str) -> QueryResult<Vec<Table>> {
                  WHERE logicalrelid = pg_class.oid AND (partkey IS NOT NULL OR repmodel = 't') \
              ) AS is_distributed \
              FROM pg_class \
-             WHERE relkind = 'r' AND relnamespace = current_schema()::regnamespace \
+             WHERE relkind = 'r' AND relnamespace = current_schema()::regnamespace AND relname <> 'shops' \
              AND (relname = 'desk_sessions' \
                  OR EXISTS (SELECT FROM pg_attribute WHERE attrelid = pg_class.oid AND attname = 'tenant_id')) \
          ) SELECT name FROM ours WHERE {condition}"

@@ -27,7 +27,7 @@ mod money;
 mod operator;
 mod out_of_order;
 mod outage;
-mod poll;
+pub mod poll;
 mod refund_amounts;
 mod refunds;
 mod restored_shop;

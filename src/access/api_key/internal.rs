@@ -127,14 +127,14 @@ pub fn of_client(
     owner(db, &key_hash)
 }
 
-/// Issues a new key with these scopes if all of the client's existing ones are revoked.
+/// Issues a new key with these scopes unless the client has a valid one.
 pub fn renew(
     db: &mut Db,
     tenant_id: &TenantId,
     client_id: &ClientId,
     scopes: &[Scope],
 ) -> Result<(), DbError> {
-    if best_key(db, tenant_id, client_id, scopes)?.is_some_and(|(_, is_valid)| !is_valid) {
+    if best_key(db, tenant_id, client_id, scopes)?.is_none_or(|(_, is_valid)| !is_valid) {
         issue(db, tenant_id, client_id, scopes)?;
     }
     Ok(())

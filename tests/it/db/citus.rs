@@ -1,5 +1,6 @@
 //! The service on Citus. Debian has no Citus package, so tables and functions of the same names
-//! stand in for it and record their calls. `docs/scale.md` lists what was tried on a real cluster.
+//! stand in for it and record their calls. They refuse no statement: only `make test-citus` finds
+//! those.
 
 use std::time::Duration;
 
@@ -52,14 +53,7 @@ fn migrating_distributes_each_table_once_by_tenant_on_postgres() {
         [] as [String; 0]
     );
     let tables = distributed(&database);
-    let everywhere = [
-        "api_keys",
-        "clients",
-        "desk_sessions",
-        "people",
-        "shops",
-        "tenants",
-    ];
+    let everywhere = ["api_keys", "clients", "desk_sessions", "people", "tenants"];
     let (mut copied, by_tenant): (Vec<_>, Vec<_>) = tables
         .iter()
         .cloned()

@@ -8,6 +8,7 @@ mod failover;
 mod identity;
 pub mod migrations;
 mod pooler;
+mod real_citus;
 mod schema;
 mod statistics;
 #[cfg(feature = "postgres-tls")]

@@ -20,12 +20,12 @@ use support::scripted::{Action, Behaviour, Scripted};
 use support::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox, work};
 use support::world::{TENANT, World};
 
-pub(super) const KEY: (&str, &str) = ("ORDERS_SECRET_WOO_API", "ck_1:cs_2");
+pub const KEY: (&str, &str) = ("ORDERS_SECRET_WOO_API", "ck_1:cs_2");
 
 /// The REST API of a shop.
 #[derive(Default)]
-pub(super) struct Api {
-    pub(super) orders: Vec<Value>,
+pub struct Api {
+    pub orders: Vec<Value>,
     pub(super) refunds: Vec<Value>,
     hook: String,
     pub(super) hook_status: &'static str,
@@ -242,7 +242,7 @@ impl Api {
 }
 
 /// Connects a shop with an API, whose poll cursor is before the captures.
-pub(super) fn connect(world: &World, api: &Scripted<Api>) -> Woo {
+pub fn connect(world: &World, api: &Scripted<Api>) -> Woo {
     let url = format!("http://{}", api.address());
     let shop = Woo::with_api(world, &url, KEY.0);
     api.with(|api| {
@@ -255,7 +255,7 @@ pub(super) fn connect(world: &World, api: &Scripted<Api>) -> Woo {
 }
 
 /// An order that was changed at this moment.
-pub(super) fn order(number: usize, modified: &str) -> Value {
+pub fn order(number: usize, modified: &str) -> Value {
     let mut order = Capture::read("12c").json();
     order["id"] = json!(1000 + number);
     order["date_modified_gmt"] = json!(modified);

@@ -129,9 +129,13 @@ impl RoundResult {
 }
 
 impl Checker {
-    /// Issues a new API key for a tenant's checks, if theirs was revoked.
-    pub fn renew_key(db: &mut Db, tenant_id: &TenantId) -> Result<(), DbError> {
-        internal::renew(db, tenant_id, CLIENT, SCOPES)
+    /// Issues an API key for the checks of an ERP, unless they have a valid one. The first check that
+    /// needs a key would issue it too, but on Citus only while every worker is up.
+    pub fn renew_key(db: &mut Db, erp: &Connection) -> Result<(), DbError> {
+        if connectors::is_checked(erp) {
+            internal::renew(db, &erp.tenant_id, CLIENT, SCOPES)?;
+        }
+        Ok(())
     }
 
     /// A checker on this database. Each of its rounds performs all due checks, as fast as it can.

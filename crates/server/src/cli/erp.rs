@@ -167,7 +167,7 @@ fn save(config: &Config, db: &mut Db, mut wanted: Connection) -> Result<(), CliE
         &Bookkeeping::read(&previous),
         &Bookkeeping::read(&wanted.options),
     );
-    Checker::renew_key(db, &wanted.tenant_id)?;
+    Checker::renew_key(db, &wanted)?;
     Ok(())
 }
 
