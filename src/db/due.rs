@@ -35,6 +35,12 @@ impl Waiting {
         let horizon = now + longest_wait + CLOCK_MARGIN;
         Waiting { now, horizon }
     }
+
+    /// Whether work at this time has to wait. It's the opposite of [`is_due`](crate::is_due).
+    #[must_use]
+    pub fn contains(self, time: Option<Timestamp>) -> bool {
+        time.is_some_and(|time| self.now < time && time <= self.horizon)
+    }
 }
 
 /// The condition that the time in a column lies outside of a [`Waiting`] period, or is null.

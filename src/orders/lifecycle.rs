@@ -201,11 +201,15 @@ pub fn backlog(
     order: &OrderRow,
     read_at: Timestamp,
 ) -> Result<ErpBacklog, DbError> {
+    // No check takes a day, so a later time was written while the clock was ahead.
+    let horizon = read_at + std::time::Duration::from_hours(24);
+
     // The messages that the sale may lack: the open ones, and those with an attempt after the read.
     let attempts_ended_after_read = attempts::table
         .filter(attempts::tenant_id.eq(tenant_id))
         .filter(attempts::message_id.eq(outbox::message_id))
-        .filter(attempts::ended_at.gt(read_at));
+        .filter(attempts::ended_at.gt(read_at))
+        .filter(attempts::ended_at.le(horizon));
     let messages: Vec<(Kind, State)> = on_db!(db, |conn| outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(&order.order_id))
@@ -218,7 +222,7 @@ pub fn backlog(
         .select((outbox::kind, outbox::state))
         .load(conn))?;
 
-    let order_changed_after_read = order.updated_at > read_at;
+    let order_changed_after_read = read_at < order.updated_at && order.updated_at <= horizon;
     if order_changed_after_read {
         return Ok(ErpBacklog::Pending);
     }

@@ -357,7 +357,7 @@ impl Session {
         let sale = match report_in(&response, &order.reference) {
             Report::Sale(sale) => *sale,
             Report::Invalid(why) => return failed(format!("The report is invalid. {why}")),
-            Report::NoSale | Report::NotReported => {
+            Report::NoSale | Report::NotReported | Report::NotFound => {
                 return failed("The response to the lookup has no `sale`.");
             }
         };

@@ -4,6 +4,7 @@
 //! keeps the routes, the loops and the relay running until shutdown.
 
 use std::process::ExitCode;
+use std::rc::Rc;
 
 use actix_cors::Cors;
 use actix_web::web::{self, Data, ServiceConfig};
@@ -52,12 +53,14 @@ fn routes(service: &mut ServiceConfig, cors: Cors) {
 fn feature_loops(config: &Config, pools: &Pools, relay: &Relay) -> Vec<Task> {
     let service = Service::for_workers(config, pools);
     let inbox = Inbox::new(config, pools, service.clone());
-    let checks = Checker::new(config, pools, service.clone()).beside(relay);
+    let checks = Rc::new(Checker::new(config, pools, service.clone()).beside(relay));
+    let stopped_checks = Rc::clone(&checks);
     let stock_sync = StockSyncer::new(config, pools, service);
 
     vec![
         task("the inbox", inbox.run()),
-        task("ERP sync", checks.run()),
+        task("ERP sync", async move { checks.run().await })
+            .with_cleanup(async move { stopped_checks.release_leases().await }),
         task("the statement", refresh::run(pools.for_background())),
         task("stock sync", stock_sync.run()),
         task("the notifier", Notifier::new(config, pools).run()),

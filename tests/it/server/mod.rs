@@ -1,6 +1,7 @@
 //! The binary: start-up and shutdown, the command line, settings, logs, alerts and the cleaner.
 
 mod api_keys;
+mod clock_jump;
 mod command_line;
 mod compose;
 mod hosting;

@@ -30,6 +30,8 @@ pub enum Report {
     NoSale,
     /// It does not say, so the order is not checked.
     NotReported,
+    /// It has responded with a plain 404, which may as well come from a proxy.
+    NotFound,
     /// It describes a sale that cannot be used. The text names each field that is at fault.
     Invalid(String),
 }

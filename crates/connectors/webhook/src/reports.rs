@@ -114,6 +114,14 @@ impl Webhook {
                 detail,
                 retry_after,
             },
+            // A 429 asks for fewer lookups, even if it doesn't say for how long.
+            Failure::Unavailable {
+                detail,
+                retry_after: None,
+            } if response.status == 429 => Failure::Unavailable {
+                detail,
+                retry_after: Some(Duration::ZERO),
+            },
             Failure::Unknown(detail) if response.status == 500 => Failure::Crashed(detail),
             // A lookup has no effect, so its outcome is never in doubt.
             Failure::Unknown(detail) => Failure::Unavailable {
@@ -148,7 +156,7 @@ pub fn report_in(response: &Response, reference: &str) -> Report {
         return if says_sale_not_found(response) {
             Report::NoSale
         } else {
-            Report::NotReported
+            Report::NotFound
         };
     }
 

@@ -1,16 +1,18 @@
 //! `erp reconcile`: goes through all orders of a period, and reports those that the ERP lacks or that
 //! differ, and the sales that only the ERP has.
 //!
-//! It makes each order's check due, and has [the checks' worker](crate::checks) perform it in this
+//! It leases each order's check, and has [the checks' worker](crate::checks) perform it in this
 //! process. So it needs no running service, and finds exactly what the service would. An ERP whose
-//! sales cannot be read is only asked whether it has each order.
+//! sales cannot be read is only asked whether it has each order. It makes one request at a time, and
+//! waits when the ERP asks it to.
 //!
 //! No transaction is open during a request to the ERP, and each fix is a transaction of its own.
 
 use std::collections::BTreeMap;
 
 use connector::Failure;
-use connector::erp::{Gateway, Listed, Listing, MessageType, Outgoing, Verification};
+use connector::erp::changes::PAGE;
+use connector::erp::{Gateway, Listed, Listing, MessageType, Outgoing, Report, Verification};
 use model::json::Json;
 use order_service::commands::Service;
 use order_service::config::Config;
@@ -19,19 +21,21 @@ use order_service::connections::connectors;
 use order_service::db::{Db, DbError, Pools, Timestamp};
 use order_service::id::{ClientId, OrderId, TenantId};
 use order_service::orders::rows::order::{self, Status};
-use order_service::orders::rows::order_check::queue::{self, Priority};
 
 use crate::checks::throttle::Lane;
-use crate::checks::worker::{Outcome, Worker};
-use crate::queries::due_checks::{self, DueCheck};
+use crate::checks::worker::{Outcome, Worker, retry_after};
+use crate::queries::due_checks::{self, DueCheck, Limits};
+use crate::queries::poll;
 
 mod compare;
 pub(crate) mod lost_money;
+mod patience;
 mod period;
 pub mod reexport;
 
 use compare::Comparison;
 use lost_money::LostMoney;
+use patience::Patience;
 use period::{Order, Period};
 use reexport::ReexportRequest;
 
@@ -149,6 +153,8 @@ pub struct Reconciler {
     lane: Lane,
     erp: Connection,
     gateway: Box<dyn Gateway>,
+    limits: Limits,
+    patience: Patience,
     trace_id: String,
 }
 
@@ -165,6 +171,8 @@ impl Reconciler {
             lane: Lane::new(pools, Service::for_workers(config, pools)),
             erp,
             gateway,
+            limits: Limits::of(config),
+            patience: Patience::new(config.retry.cap),
             trace_id: uuid::Uuid::new_v4().simple().to_string(),
         }
     }
@@ -247,7 +255,8 @@ impl Reconciler {
         let mut after = None::<String>;
 
         loop {
-            let listing = self.gateway.list(since, after.as_deref()).await;
+            let list = async || Ok(self.gateway.list(since, after.as_deref()).await);
+            let listing = self.ask(list, |listing| listing.as_ref().err()).await?;
             let listing = listing.map_err(|failure| ReconcileError::Erp(failure.to_string()))?;
             let Listing::Page { orders, next } = listing else {
                 return Ok(None);
@@ -294,39 +303,93 @@ impl Reconciler {
         Ok(count)
     }
 
-    /// Makes the checks of these orders due, and performs them. An order has no outcome if it is still
-    /// on its way, or if the ERP's sales cannot be read.
-    async fn check(&self, orders: &[Order]) -> Result<BTreeMap<OrderId, Outcome>, DbError> {
+    /// Performs the checks of these orders. An order has no outcome if it is still on its way, if the
+    /// ERP's sales cannot be read, or if only a lookup can tell what a 404 means.
+    async fn check(&self, orders: &[Order]) -> Result<BTreeMap<OrderId, Outcome>, ReconcileError> {
         let mut outcomes = BTreeMap::new();
         if !connectors::is_checked(&self.erp) {
             return Ok(outcomes);
         }
 
-        let exported = orders.iter().filter(|order| !order.is_on_its_way());
-        let rows: Vec<_> = exported.map(|order| order.row.clone()).collect();
-        let batch: Vec<DueCheck> = self
-            .with_db(move |db, tenant_id| {
-                let references: Vec<_> = rows.iter().map(|row| row.reference.clone()).collect();
-                queue::make_due(db, tenant_id, &references, Priority::Routine)?;
-                rows.iter()
-                    .map(|row| due_checks::of_order(db, tenant_id, row))
-                    .collect()
-            })
-            .await?;
-
-        let mut worker = Worker {
+        let worker = Worker {
             lane: &self.lane,
             erp: &self.erp,
             gateway: &*self.gateway,
             last_success: None,
         };
-        let page = worker.read_page(&batch).await?;
-        for due in batch {
-            let outcome = worker.check(&due, page.as_ref()).await?;
-            outcomes.insert(due.order_id, outcome);
+
+        // Each lease of a receiver's check occupies one of its request slots.
+        let per_request = if connectors::is_polled(&self.erp) {
+            PAGE
+        } else {
+            1
+        };
+        let exported: Vec<&Order> = orders
+            .iter()
+            .filter(|order| !order.is_on_its_way())
+            .collect();
+
+        for orders in exported.chunks(per_request) {
+            let batch = self.lease(orders).await?;
+            let page = worker.read_page(&batch).await?;
+
+            for due in batch {
+                let read = async || worker.read(&due, page.as_ref()).await;
+                let reading = self
+                    .ask(read, |reading| reading.report.as_ref().err())
+                    .await?;
+
+                let is_not_found = matches!(reading.report, Ok(Report::NotFound));
+                let outcome = worker.finish(&due, reading).await?;
+                if !is_not_found {
+                    outcomes.insert(due.order_id, outcome);
+                }
+            }
         }
 
         Ok(outcomes)
+    }
+
+    async fn lease(&self, orders: &[&Order]) -> Result<Vec<DueCheck>, DbError> {
+        let rows: Vec<_> = orders.iter().map(|order| order.row.clone()).collect();
+        let length = self.limits.lease;
+
+        self.with_db(move |db, tenant_id| {
+            rows.iter()
+                .map(|row| due_checks::lease_out_of_turn(db, tenant_id, row, length))
+                .collect()
+        })
+        .await
+    }
+
+    /// Makes a request, and repeats it after each pause that the ERP asks for. A running service
+    /// keeps that pause too.
+    async fn ask<T>(
+        &self,
+        request: impl AsyncFn() -> Result<T, DbError>,
+        failure_of: fn(&T) -> Option<&Failure>,
+    ) -> Result<T, ReconcileError> {
+        let mut pauses = 0;
+
+        loop {
+            self.patience.wait_for_turn().await;
+            let response = request().await?;
+
+            let Some(failure) = failure_of(&response) else {
+                return Ok(response);
+            };
+            let Some(wanted) = retry_after(failure) else {
+                return Ok(response);
+            };
+            let Some(pause) = self.patience.pause(wanted, pauses).await else {
+                return Err(ReconcileError::Erp(failure.to_string()));
+            };
+            pauses += 1;
+
+            let (erp, max_pause) = (self.erp.clone(), self.limits.max_pause);
+            self.with_db(move |db, _| poll::hold_back(db, &erp, pause, max_pause))
+                .await?;
+        }
     }
 
     /// Interprets the outcome of an order's check. If that says nothing, the order is looked up.
@@ -335,7 +398,7 @@ impl Reconciler {
         order: &Order,
         outcome: Option<Outcome>,
         listed: Option<&Listed>,
-    ) -> Result<Comparison, DbError> {
+    ) -> Result<Comparison, ReconcileError> {
         if order.is_on_its_way() {
             return Ok(Comparison::Pending);
         }
@@ -350,7 +413,11 @@ impl Reconciler {
         })
     }
 
-    async fn look_up(&self, order: &Order, listed: Option<&Listed>) -> Result<Comparison, DbError> {
+    async fn look_up(
+        &self,
+        order: &Order,
+        listed: Option<&Listed>,
+    ) -> Result<Comparison, ReconcileError> {
         // A lookup does not say whether a sale is cancelled.
         if order.row.status == Status::Cancelled {
             return Ok(Comparison::Equal);
@@ -367,13 +434,17 @@ impl Reconciler {
             ("reference", order.row.reference.as_str().into()),
         ]);
         let message_id = format!("msg_{}", uuid::Uuid::now_v7().simple());
-        let now = self.lane.read(Db::now).await?;
-        let find = async {
-            let message = Outgoing::new(&message_id, &export.to_string(), 1, now)?;
-            self.gateway.find(&message).await
+        let find = async || {
+            let now = self.lane.read(Db::now).await?;
+            Ok(
+                match Outgoing::new(&message_id, &export.to_string(), 1, now) {
+                    Ok(message) => self.gateway.find(&message).await,
+                    Err(failure) => Err(failure),
+                },
+            )
         };
 
-        let found: Result<_, Failure> = find.await;
+        let found = self.ask(find, |found| found.as_ref().err()).await?;
         Ok(match found {
             Ok(Some(receipt)) => compare::found(order, receipt.erp_reference.as_deref(), listed),
             Ok(None) => compare::absent(order.row.status, &order.export),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use actix_web::dev::Server;
 use futures_util::FutureExt;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, OptionFuture, join, join_all};
 use order_service::outbox::relay::Relay;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
@@ -18,11 +18,29 @@ use tokio::time::timeout;
 const MIN_RECORD_WAIT: Duration = Duration::from_secs(1);
 
 /// A named task that runs forever and can be aborted at any point, such as the cleaner.
-pub(crate) type Task = (&'static str, LocalBoxFuture<'static, ()>);
+pub(crate) struct Task {
+    name: &'static str,
+    work: LocalBoxFuture<'static, ()>,
+    cleanup: Option<LocalBoxFuture<'static, ()>>,
+}
 
 /// Names a loop, for the error with which the process ends if the loop does.
 pub(crate) fn task(name: &'static str, work: impl Future<Output = ()> + 'static) -> Task {
-    (name, work.boxed_local())
+    Task {
+        name,
+        work: work.boxed_local(),
+        cleanup: None,
+    }
+}
+
+impl Task {
+    /// Adds what a graceful shutdown does after it has aborted the task.
+    pub(crate) fn with_cleanup(self, cleanup: impl Future<Output = ()> + 'static) -> Task {
+        Task {
+            cleanup: Some(cleanup.boxed_local()),
+            ..self
+        }
+    }
 }
 
 /// How long shutdown waits for the relay. Both limits count from the start of the shutdown.
@@ -55,10 +73,16 @@ pub(super) async fn run(
 
     let relay = relay.map(|relay| RunningRelay::start(relay, &mut tasks));
 
-    let loops: Vec<AbortHandle> = loops
-        .into_iter()
-        .map(|(name, work)| tasks.spawn_local(work.map(move |()| format!("{name} has ended"))))
-        .collect();
+    let (mut running, mut cleanups) = (Vec::new(), Vec::new());
+    for Task {
+        name,
+        work,
+        cleanup,
+    } in loops
+    {
+        running.push(tasks.spawn_local(work.map(move |()| format!("{name} has ended"))));
+        cleanups.extend(cleanup);
+    }
 
     let result = tokio::select! {
         result = until => result,
@@ -66,10 +90,10 @@ pub(super) async fn run(
     };
 
     // A loop can be aborted at any point, but the relay may have a request in flight.
-    loops.iter().for_each(AbortHandle::abort);
-    if let Some(relay) = relay {
-        relay.drain(limits).await;
-    }
+    running.iter().for_each(AbortHandle::abort);
+    let cleanup = timeout(limits.attempts.max(MIN_RECORD_WAIT), join_all(cleanups));
+    let drain = OptionFuture::from(relay.map(|relay| relay.drain(limits)));
+    let _ = join(cleanup, drain).await;
 
     // The metrics stop last, so that the outcomes of the final attempts can still be scraped.
     if let Some(metrics_handle) = metrics_handle {
@@ -149,10 +173,7 @@ mod tests {
             .disable_signals();
         let server = server.bind("127.0.0.1:0").unwrap().run();
         let _stopping = server.handle().stop(false);
-        let cleaner: Task = (
-            "the cleaner",
-            async { panic!("a bug in the cleaner") }.boxed_local(),
-        );
+        let cleaner = task("the cleaner", async { panic!("a bug in the cleaner") });
         for (server, loops, expected) in [
             (Some(server), Vec::new(), "metrics"),
             (None, vec![cleaner], "panicked"),

@@ -121,7 +121,7 @@ async fn no_mail_asks_for_money_that_is_paid_or_that_the_carrier_collects(world:
     // The waiting invoices are still checked after the routine checks have ended.
     world.database().execute(
         "UPDATE orders SET updated_at = updated_at - interval '40 days'; \
-         UPDATE order_checks SET due_at = '2000-01-01'",
+         UPDATE order_checks SET due_at = ordered_at",
     );
     firm.settle().await;
     assert_eq!(world.count("order_checks WHERE due_at IS NOT NULL"), 3);

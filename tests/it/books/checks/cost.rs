@@ -42,10 +42,11 @@ impl<'a> Process<'a> {
 
         // An order that differs is checked again after as long as it has been unchanged, which is
         // milliseconds here. Those checks are put off, so that no read depends on real time.
-        self.world.database().execute(
-            "UPDATE order_checks SET due_at = '2999-01-01 00:00:00' WHERE verdict = 'differs'; \
+        self.world.database().execute(&format!(
+            "UPDATE order_checks SET due_at = '{}' WHERE verdict = 'differs'; \
              UPDATE connections SET next_poll_at = NULL",
-        );
+            days_ago(self.world, -1)
+        ));
 
         self.poller.run_once().await.expect("the database works");
         self.odoo.with(|odoo| odoo.polls.reads.clone())

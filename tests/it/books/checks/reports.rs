@@ -31,6 +31,8 @@ use crate::books::reconcile::reconcile;
 use crate::desk::repairs::Operator;
 
 mod capacity;
+mod flow;
+mod wrong_clock;
 
 const SOON: Duration = Duration::from_mins(2);
 

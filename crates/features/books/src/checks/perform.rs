@@ -88,7 +88,7 @@ impl Performer<'_> {
         if !raised.is_empty() || !ours.is_known(comparison.as_ref()) {
             let (ours, comparison) = (Arc::clone(&ours), comparison.clone());
             let erp = self.erp.clone();
-            let retention = self.lane.retention;
+            let retention = self.lane.retention();
             let store = move |db: &mut Db| ours.store(db, &erp, raised, comparison, retention);
             verdict = self.write(store).await?;
         }
@@ -249,7 +249,7 @@ impl Performer<'_> {
             ..request
         };
 
-        let service = self.lane.enter().await;
+        let (_turn, service) = self.lane.enter().await;
         let rejection = match service.submit::<C>(&principal, &key, request).await? {
             // A command that had succeeded would not be planned again.
             Outcome::Expired(_) => return Ok(Some("It was rejected earlier.".to_owned())),

@@ -16,12 +16,13 @@ use order_service::db::Timestamp;
 use order_service::orders::rows::order_check::RECENT;
 
 use crate::queries::announcements;
+use crate::queries::due_checks::DueCheck;
 
 const MINUTE: Duration = Duration::from_mins(1);
 const HOUR: Duration = Duration::from_hours(1);
 const DAY: Duration = Duration::from_hours(24);
 
-/// The longest wait of an order whose check has failed, and of a problem on its first day.
+/// The longest wait of a failing check, or of a problem, on its first day.
 const SOON: Duration = Duration::from_mins(15);
 
 /// The first wait of a settled order.
@@ -107,9 +108,27 @@ fn while_recent(wait: Duration, unchanged_for: Duration) -> Option<Duration> {
     (!rest.is_zero()).then(|| wait.min(rest))
 }
 
-/// The wait until a check is tried again. After its first failure, that is in the next round.
-pub(super) fn wait_after_failure(failing_since: Timestamp, now: Timestamp) -> Duration {
-    time_since(failing_since, now).min(SOON)
+/// The wait until a check is tried again that has had no result for this long. After its first
+/// failure, that is in the next round. From the second day on, the waits grow towards a day.
+pub(super) fn wait_after_failure(failing_for: Duration) -> Duration {
+    if failing_for < DAY {
+        failing_for.min(SOON)
+    } else {
+        (failing_for / 8).min(DAY)
+    }
+}
+
+/// The wait until the ERP is asked again about a sale that it announced this long ago, and hasn't
+/// described since.
+pub(super) fn wait_for_report(requested_for: Duration) -> Duration {
+    wait_after_failure(requested_for).max(MINUTE)
+}
+
+/// The wait after a check that would be an order's last. Every order looks old while the clock is
+/// ahead, so only a routine check that runs on time ends the schedule.
+pub(super) fn wait_after_last(due: &DueCheck, now: Timestamp) -> Option<Duration> {
+    let is_on_time = due.due_at.is_some_and(|at| time_since(at, now) < DAY);
+    (!due.is_routine || !is_on_time).then_some(DAY)
 }
 
 /// Zero if the clock was put back.
@@ -148,6 +167,20 @@ mod tests {
                 silent_polled_announced.map(|minutes| minutes.map(Duration::from_mins)),
                 "{watch:?} after {unchanged_for} minutes"
             );
+        }
+    }
+
+    #[test]
+    fn a_check_that_keeps_failing_backs_off_to_a_day() {
+        for (failing_for, expected) in [
+            (0, 0),
+            (4, 4),
+            (DAYS - 1, 15),
+            (2 * DAYS, 6 * 60),
+            (400 * DAYS, DAYS),
+        ] {
+            let wait = wait_after_failure(Duration::from_mins(failing_for));
+            assert_eq!(wait, Duration::from_mins(expected), "{failing_for}");
         }
     }
 

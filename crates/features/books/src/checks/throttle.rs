@@ -9,14 +9,17 @@
 //! The [`Pace`] limits the load on polled ERPs. Neither is held during a request to an ERP, so a
 //! slow ERP keeps no other waiting.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use order_service::commands::Service;
-use order_service::db::{Db, DbError, Pools};
+use order_service::db::{Db, DbError, Pool, Pools};
 use order_service::idempotency::Retention;
-use tokio::sync::{Mutex, MutexGuard};
+use tokio::sync::{Mutex, MutexGuard, oneshot};
 use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::queries::due_checks::DueCheck;
 
 /// The time that a routine check of a polled ERP counts for.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -26,48 +29,99 @@ const YIELDING_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The checks' only way to the database.
 pub(crate) struct Lane {
-    /// That of the operations which a check begins.
-    pub(super) retention: Retention,
+    shared: Arc<Shared>,
+    is_routine: bool,
+}
+
+struct Shared {
     pools: Pools,
-    service: Mutex<Arc<Service>>,
+    service: Arc<Service>,
+    turn: Mutex<()>,
     routine_turn: Mutex<()>,
+}
+
+/// Occupies the lane until it's dropped.
+pub(super) struct Turn<'a> {
+    _turn: MutexGuard<'a, ()>,
+    _routine_turn: Option<MutexGuard<'a, ()>>,
 }
 
 impl Lane {
     pub(crate) fn new(pools: &Pools, service: Arc<Service>) -> Lane {
-        Lane {
-            retention: service.retention,
+        let shared = Arc::new(Shared {
             pools: pools.for_background(),
-            service: Mutex::new(service),
+            service,
+            turn: Mutex::default(),
             routine_turn: Mutex::default(),
+        });
+
+        Lane {
+            shared,
+            is_routine: false,
         }
     }
 
-    /// Waits until the lane is free, and occupies it for as long as the result is kept.
-    pub(super) async fn enter(&self) -> MutexGuard<'_, Arc<Service>> {
-        self.service.lock().await
+    /// The same lane, as this check queues for it.
+    pub(super) fn for_check(&self, due: &DueCheck) -> Lane {
+        Lane {
+            shared: Arc::clone(&self.shared),
+            is_routine: due.is_routine,
+        }
     }
 
-    /// Waits until no other routine check uses the lane, and keeps them out for as long as the result
-    /// is kept.
-    pub(super) async fn routine_turn(&self) -> MutexGuard<'_, ()> {
-        self.routine_turn.lock().await
+    /// That of the operations which a check begins.
+    pub(super) fn retention(&self) -> Retention {
+        self.shared.service.retention
+    }
+
+    /// Waits until the lane is free. Commands may be submitted for as long as the turn is kept.
+    pub(super) async fn enter(&self) -> (Turn<'_>, &Service) {
+        let mut routine_turn = None;
+        if self.is_routine {
+            routine_turn = Some(self.shared.routine_turn.lock().await);
+        }
+
+        let turn = Turn {
+            _turn: self.shared.turn.lock().await,
+            _routine_turn: routine_turn,
+        };
+        (turn, &self.shared.service)
     }
 
     pub(crate) async fn read<T: Send + 'static>(
         &self,
         query: impl FnOnce(&mut Db) -> Result<T, DbError> + Send + 'static,
     ) -> Result<T, DbError> {
-        let _lane = self.enter().await;
-        self.pools.reads.run(query).await
+        self.run(&self.shared.pools.reads, query).await
     }
 
     pub(crate) async fn write<T: Send + 'static>(
         &self,
         change: impl FnOnce(&mut Db) -> Result<T, DbError> + Send + 'static,
     ) -> Result<T, DbError> {
-        let _lane = self.enter().await;
-        self.pools.writes.run(change).await
+        self.run(&self.shared.pools.writes, change).await
+    }
+
+    /// On SQLite, a result waits for a sync after `work` has ended. The lane is free meanwhile, so
+    /// that many checks share that sync.
+    async fn run<T: Send + 'static>(
+        &self,
+        pool: &Pool,
+        work: impl FnOnce(&mut Db) -> Result<T, DbError> + Send + 'static,
+    ) -> Result<T, DbError> {
+        let (turn, _) = self.enter().await;
+
+        let (is_working, has_worked) = oneshot::channel::<()>();
+        let mut result = pin!(pool.run(move |db| {
+            let _is_working = is_working;
+            work(db)
+        }));
+
+        tokio::select! {
+            result = &mut result => return result,
+            _ = has_worked => drop(turn),
+        }
+        result.await
     }
 }
 

@@ -10,12 +10,15 @@ use std::time::Duration;
 
 use connector::Failure;
 use connector::erp::{Gateway, Report, ReportRequest};
+use ledger::Fulfilment;
+use ledger::comparison::Comparison;
 use ledger::sale::Sale;
 use order_service::connections::connection::Connection;
 use order_service::connections::connectors;
 use order_service::db::{self, Db, DbError, Timestamp};
 use order_service::issues::{Issue, IssueCode, of_erp};
-use order_service::orders::rows::order;
+use order_service::orders::rows::order::{self, OrderRow, Status};
+use order_service::orders::rows::order_check;
 
 use super::perform::{Findings, Performer};
 use super::plan::ABOUT_READING;
@@ -26,8 +29,11 @@ use crate::queries::due_checks::{self, DueCheck, Ending};
 /// How long a check fails before an issue names its order.
 const PATIENCE: Duration = Duration::from_mins(15);
 
+/// Why a check fails that gets [`Report::NotFound`] for an order that the ERP has known.
+const NOT_FOUND: &str = "the ERP returned 404 without the code sale_not_found";
+
 /// Checks the orders of one ERP.
-#[derive(Clone)]
+#[derive(Clone, Copy)]
 pub(crate) struct Worker<'a> {
     pub(crate) lane: &'a Lane,
     pub(crate) erp: &'a Connection,
@@ -42,6 +48,13 @@ pub(crate) struct Page {
     read_at: Timestamp,
 }
 
+/// What the ERP has said about one order.
+pub(crate) struct Reading {
+    pub(crate) report: Result<Report, Failure>,
+    /// When it was asked.
+    read_at: Timestamp,
+}
+
 /// What has come of a check.
 pub(crate) enum Outcome {
     /// The ERP has described the sale, or has said that it has none.
@@ -52,6 +65,16 @@ pub(crate) enum Outcome {
     Invalid(String),
     /// The request has failed, or the service has.
     Failed(CheckFailure),
+}
+
+impl Outcome {
+    /// When the sale was read, if it was.
+    pub(crate) fn read_at(&self) -> Option<Timestamp> {
+        match self {
+            Outcome::Read(findings) => Some(findings.ours.read_at),
+            _ => None,
+        }
+    }
 }
 
 /// Why a check has failed.
@@ -85,54 +108,27 @@ impl Worker<'_> {
         Ok(sales.ok().map(|sales| Page { sales, read_at }))
     }
 
-    /// Performs a check. `page` is that of its batch.
-    pub(crate) async fn check(
-        &mut self,
-        due: &DueCheck,
-        page: Option<&Page>,
-    ) -> Result<Outcome, DbError> {
-        let (report, read_at) = match page {
-            Some(page) if !due.is_failing() => (Ok(report_in(&page.sales, due)), page.read_at),
-            _ => self.read_alone(due).await?,
-        };
-
-        let _turn = if due.is_routine {
-            Some(self.lane.routine_turn().await)
-        } else {
-            None
-        };
-
-        let outcome = match report {
-            Ok(Report::Sale(sale)) => self.act(due, Some(sale), read_at).await,
-            Ok(Report::NoSale) => self.act(due, None, read_at).await,
-            Ok(Report::NotReported) => Outcome::NotReported,
-            Ok(Report::Invalid(detail)) => Outcome::Invalid(detail),
-            Err(failure) => Outcome::Failed(CheckFailure {
-                pause: pause_after(&failure),
-                is_transient: failure.is_transient(),
-                ..self.failure(due, read_at, failure.to_string())
-            }),
-        };
-
-        if let Outcome::Read(_) = outcome {
-            self.last_success = Some(read_at);
-        }
-        self.put_back(due, read_at, &outcome).await?;
-        Ok(outcome)
-    }
-
-    /// What the ERP says about one order, and when it was asked.
-    async fn read_alone(
+    /// The first half of a check: asks the ERP, unless the sale is on the `page` of its batch.
+    pub(crate) async fn read(
         &self,
         due: &DueCheck,
-    ) -> Result<(Result<Report, Failure>, Timestamp), DbError> {
-        if connectors::is_polled(self.erp) {
-            let now = self.lane.read(Db::now).await?;
-            let sales = self.gateway.sales(slice::from_ref(&due.reference)).await;
-            return Ok((sales.map(|sales| report_in(&sales, due)), now));
+        page: Option<&Page>,
+    ) -> Result<Reading, DbError> {
+        if let Some(&Page { ref sales, read_at }) = page
+            && !due.is_failing()
+        {
+            let report = Ok(report_in(sales, due));
+            return Ok(Reading { report, read_at });
         }
 
-        let (delivered_messages, now) = if let Some(delivered) = due.delivered {
+        if connectors::is_polled(self.erp) {
+            let read_at = self.lane.read(Db::now).await?;
+            let sales = self.gateway.sales(slice::from_ref(&due.reference)).await;
+            let report = sales.map(|sales| report_in(&sales, due));
+            return Ok(Reading { report, read_at });
+        }
+
+        let (delivered_messages, read_at) = if let Some(delivered) = due.delivered {
             delivered
         } else {
             let (tenant_id, order_id) = (self.erp.tenant_id.clone(), due.order_id.clone());
@@ -143,9 +139,46 @@ impl Worker<'_> {
         let request = ReportRequest {
             reference: &due.reference,
             delivered_messages,
-            now,
+            now: read_at,
         };
-        Ok((self.gateway.report(request).await, now))
+        let report = self.gateway.report(request).await;
+        Ok(Reading { report, read_at })
+    }
+
+    /// The second half: acts on what was read, and puts the check back.
+    pub(crate) async fn finish(self, due: &DueCheck, reading: Reading) -> Result<Outcome, DbError> {
+        let Reading { report, read_at } = reading;
+        let lane = &self.lane.for_check(due);
+        let worker = Worker { lane, ..self };
+
+        let outcome = match report {
+            Ok(Report::Sale(sale)) => worker.act(due, Some(sale), read_at).await,
+            Ok(Report::NoSale) => worker.act(due, None, read_at).await,
+            Ok(Report::NotFound) if worker.expects_report(due).await? => {
+                Outcome::Failed(worker.failure(due, read_at, NOT_FOUND.to_owned()))
+            }
+            Ok(Report::NotFound | Report::NotReported) => Outcome::NotReported,
+            Ok(Report::Invalid(detail)) => Outcome::Invalid(detail),
+            Err(failure) => Outcome::Failed(CheckFailure {
+                pause: pause_after(&failure),
+                is_transient: failure.is_transient(),
+                ..worker.failure(due, read_at, failure.to_string())
+            }),
+        };
+
+        worker.put_back(due, read_at, &outcome).await?;
+        Ok(outcome)
+    }
+
+    /// Whether the ERP has shown that it knows the order, by a request or an earlier report.
+    async fn expects_report(&self, due: &DueCheck) -> Result<bool, DbError> {
+        if due.is_requested() {
+            return Ok(true);
+        }
+
+        let (tenant_id, order_id) = (self.erp.tenant_id.clone(), due.order_id.clone());
+        let load = move |db: &mut Db| order_check::of_order(db, &tenant_id, &order_id);
+        Ok(self.lane.read(load).await?.comparison.is_some())
     }
 
     async fn act(&self, due: &DueCheck, sale: Option<Box<Sale>>, read_at: Timestamp) -> Outcome {
@@ -180,9 +213,16 @@ impl Worker<'_> {
         read_at: Timestamp,
         outcome: &Outcome,
     ) -> Result<(), DbError> {
-        let failing_since = due.failing_since.unwrap_or(read_at);
+        // A time in the future was written while the clock was ahead.
+        let failing_since = due
+            .failing_since
+            .map_or(read_at, |since| since.min(read_at));
         let failed = Ending::Failed(failing_since);
-        let retry_after = Some(schedule::wait_after_failure(failing_since, read_at));
+
+        // A new request ends the backoff.
+        let requested_at = due.requested_at.filter(|at| *at <= read_at);
+        let backoff_since = requested_at.map_or(failing_since, |at| at.max(failing_since));
+        let backoff = schedule::wait_after_failure(time_since(backoff_since, read_at));
 
         let (ending, wait) = match outcome {
             Outcome::Read(findings) => {
@@ -194,7 +234,7 @@ impl Worker<'_> {
                 Ending::NotReported,
                 self.wait_unreported(due, read_at).await?,
             ),
-            Outcome::Invalid(_) | Outcome::Failed(_) => (failed, retry_after),
+            Outcome::Invalid(_) | Outcome::Failed(_) => (failed, Some(backoff)),
         };
 
         match outcome {
@@ -212,30 +252,38 @@ impl Worker<'_> {
             _ => {}
         }
 
-        let (tenant_id, due) = (self.erp.tenant_id.clone(), due.clone());
+        let wait = wait.or_else(|| schedule::wait_after_last(due, read_at));
         let next = wait.map(|wait| read_at + wait);
+        let (tenant_id, due) = (self.erp.tenant_id.clone(), due.clone());
         self.lane
             .write(move |db| due_checks::put_back(db, &tenant_id, &due, ending, next))
             .await
     }
 
-    /// Nothing says how far an order has come whose sale the ERP does not describe.
+    /// An order whose sale the ERP doesn't describe keeps the schedule of its last report, or is
+    /// checked sooner while it's requested.
     async fn wait_unreported(
         &self,
         due: &DueCheck,
         now: Timestamp,
     ) -> Result<Option<Duration>, DbError> {
-        let (tenant_id, order_id) = (self.erp.tenant_id.clone(), due.order_id.clone());
-        let found = self
-            .lane
-            .read(move |db| order::find(db, &tenant_id, &order_id));
+        if let Some(requested_at) = due.requested_at {
+            let requested_for = time_since(requested_at, now);
+            return Ok(Some(schedule::wait_for_report(requested_for)));
+        }
 
-        let changed_at = found.await?.map_or(now, |order| order.updated_at);
-        Ok(schedule::wait(
-            self.erp,
-            Watch::Open,
-            time_since(changed_at, now),
-        ))
+        let (tenant_id, order_id) = (self.erp.tenant_id.clone(), due.order_id.clone());
+        let load = move |db: &mut Db| {
+            let check = order_check::of_order(db, &tenant_id, &order_id)?;
+            Ok((order::find(db, &tenant_id, &order_id)?, check.comparison))
+        };
+        let (Some(order), last) = self.lane.read(load).await? else {
+            return Ok(None);
+        };
+
+        let watch = last.map_or(Watch::Open, |last| last_watch(&order, &last));
+        let unchanged_for = time_since(order.updated_at, now);
+        Ok(schedule::wait(self.erp, watch, unchanged_for))
     }
 
     /// Makes this the only issue that says why the order is not checked.
@@ -259,11 +307,36 @@ impl Worker<'_> {
     }
 }
 
+/// What was left to be watched when an order was `last` compared.
+fn last_watch(order: &OrderRow, last: &Comparison) -> Watch {
+    let has_goods_to_ship =
+        order.status == Status::Confirmed && order.fulfilment != Fulfilment::Shipped;
+    let mut documents = last.books.iter().flat_map(|books| &books.documents);
+
+    if !last.differences.is_empty() {
+        Watch::Problem
+    } else if has_goods_to_ship {
+        Watch::OpenGoods
+    } else if documents.any(|document| !document.posted) {
+        Watch::Document
+    } else {
+        Watch::Open
+    }
+}
+
 /// An ERP leaves a sale out only if it does not show it.
 fn report_in(sales: &[Sale], due: &DueCheck) -> Report {
     match sales.iter().find(|sale| sale.reference == due.reference) {
         Some(sale) => Report::Sale(Box::new(sale.clone())),
         None => Report::NoSale,
+    }
+}
+
+/// For how long the ERP has asked to be left alone, if it has asked for fewer requests.
+pub(crate) fn retry_after(failure: &Failure) -> Option<Duration> {
+    match failure {
+        Failure::Unavailable { retry_after, .. } => *retry_after,
+        _ => None,
     }
 }
 

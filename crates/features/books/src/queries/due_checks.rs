@@ -2,23 +2,52 @@
 //!
 //! [their queue]: order_service::orders::rows::order_check::queue
 
+use std::slice;
 use std::time::Duration;
 
 use connector::erp::MessageType;
 use diesel::dsl::{count_star, exists};
 use diesel::prelude::*;
-use diesel::sql_types::{self, BigInt, Integer, Text};
+use diesel::sql_types::{self, BigInt, Integer, Nullable, Text};
+use order_service::config::Config;
 use order_service::connections::connection::{self, Connection, Destination};
 use order_service::connections::connectors;
 use order_service::db::schema::{order_checks, outbox};
-use order_service::db::{self, Clock, Db, DbError, Timestamp, Unprepared};
+use order_service::db::{self, Clock, Db, DbError, Timestamp, Unprepared, Waiting};
 use order_service::id::{OrderId, TenantId};
-use order_service::on_db;
 use order_service::orders::rows::order::OrderRow;
-use order_service::orders::rows::order_check::{Verdict, queue};
+use order_service::orders::rows::order_check::queue::{self, Priority};
+use order_service::orders::rows::order_check::{RECENT, Verdict};
 use order_service::outbox::State;
+use order_service::{claim, load_of_all_tenants, on_db};
 
-use super::announcements;
+use super::{announcements, poll};
+
+/// How many checks [`reset_future`] makes due while it holds a database connection.
+const RESET_AT_ONCE: i64 = 50;
+
+/// The settings that limit checks.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// How many requests an ERP may get at a time.
+    pub parallel: usize,
+    /// How long a check is leased.
+    pub lease: Duration,
+    /// The longest pause that an ERP can ask for.
+    pub max_pause: Duration,
+}
+
+impl Limits {
+    /// Those of this process.
+    #[must_use]
+    pub fn of(config: &Config) -> Limits {
+        Limits {
+            parallel: config.relay_parallel as usize,
+            lease: config.lease,
+            max_pause: config.retry.cap,
+        }
+    }
+}
 
 /// A check, as it was when it was taken from the queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,6 +100,33 @@ pub fn tenants(db: &mut Db, now: Timestamp) -> Result<Vec<TenantId>, DbError> {
     })
 }
 
+/// Makes some of the checks due that lie further ahead than any schedule reaches, because the clock
+/// was wrong. Returns whether there were any. A condition in each [batch](next_batch) would keep
+/// that from reading its index in order.
+pub fn reset_future(db: &mut Db) -> Result<bool, DbError> {
+    let Waiting { now, horizon } = Waiting::from_now(db, RECENT)?;
+    let is_too_far = order_checks::due_at.gt(horizon);
+
+    let found: Vec<(TenantId, OrderId)> = load_of_all_tenants!(
+        &mut *db,
+        order_checks::tenant_id,
+        order_checks::table
+            .filter(is_too_far)
+            .order(order_checks::due_at)
+            .limit(RESET_AT_ONCE)
+            .select((order_checks::tenant_id, order_checks::order_id))
+    )?;
+
+    // Each check is a statement of its own, so that none waits for a lock while it holds another.
+    for (tenant_id, order_id) in &found {
+        let row = order_checks::table.find((tenant_id, order_id));
+        on_db!(&mut *db, |conn| diesel::update(row.filter(is_too_far))
+            .set(order_checks::due_at.eq(now))
+            .execute(conn))?;
+    }
+    Ok(!found.is_empty())
+}
+
 /// The head of an ERP's queue.
 #[derive(Debug, Default)]
 pub struct Batch {
@@ -80,6 +136,8 @@ pub struct Batch {
     pub deliveries: usize,
     /// How many of its checks are leased, by all processes.
     pub lookups: usize,
+    /// Whether the batch is empty because the connection has changed, and has to be read again.
+    pub has_erp_changed: bool,
 }
 
 #[derive(QueryableByName)]
@@ -104,22 +162,26 @@ struct Candidate {
     erp_updated_at: Timestamp,
     #[diesel(sql_type = Integer)]
     announced_shipments: i32,
+    #[diesel(sql_type = Nullable<sql_types::Timestamp>)]
+    next_poll_at: Option<Timestamp>,
+    #[diesel(sql_type = Nullable<sql_types::Timestamp>)]
+    paused_until: Option<Timestamp>,
 }
 
 /// Up to `limit` checks: requested ones, then prompted ones, then the most overdue routine checks.
-/// Within each kind, those that have failed before come last. The batch is empty if the connection
-/// has changed since `erp` was read, which ends the round.
+/// Within each kind, those that have failed before come last. A receiver that is
+/// [held back](poll::hold_back) gets none, and an ERP whose circuit is open only requested ones.
 ///
 /// A routine or failing check counts only if it was due by `due_by`. So a round that keeps its
-/// `due_by` tries no check over and over. `lease` is the length of a lease.
+/// `due_by` tries no check over and over.
 pub fn next_batch(
     db: &mut Db,
     erp: &Connection,
     due_by: Timestamp,
     limit: usize,
-    lease: Duration,
+    limits: Limits,
 ) -> Result<Batch, DbError> {
-    let query = diesel::sql_query(batch_sql(db, limit, lease))
+    let query = diesel::sql_query(batch_sql(db, limit, limits.lease))
         .bind::<Text, _>(&erp.tenant_id)
         .bind::<sql_types::Timestamp, _>(due_by);
     let candidates: Vec<Candidate> = on_db!(db, |conn| query.load(conn))?;
@@ -129,15 +191,22 @@ pub fn next_batch(
     };
     let has_erp_changed = first.erp_updated_at != erp.updated_at
         || announcements::are_enough(first.announced_shipments) != announcements::is_trusted(erp);
-    if has_erp_changed {
-        return Ok(Batch::default());
+    let is_held_back = !connectors::is_polled(erp)
+        && poll::waiting(first.read_at, limits.max_pause).contains(first.next_poll_at);
+    if has_erp_changed || is_held_back {
+        return Ok(Batch {
+            has_erp_changed,
+            ..Batch::default()
+        });
     }
 
+    let is_circuit_open = first.paused_until > Some(first.read_at);
     let count = |rows: i64| usize::try_from(rows).unwrap_or_default();
     let (deliveries, lookups) = (count(first.deliveries), count(first.lookups));
 
     let mut checks: Vec<DueCheck> = candidates
         .into_iter()
+        .filter(|row| !is_circuit_open || row.requested_at.is_some())
         .map(|row| DueCheck {
             is_routine: row.requested_at.is_none() && row.prompted_at.is_none(),
             delivered: Some((count(row.delivered), row.read_at)),
@@ -154,6 +223,7 @@ pub fn next_batch(
         checks,
         deliveries,
         lookups,
+        has_erp_changed,
     })
 }
 
@@ -196,6 +266,7 @@ fn batch_sql(db: &Db, limit: usize, lease: Duration) -> String {
              ORDER BY kind, since LIMIT {limit}) \
          SELECT due.*, orders.reference, {now} AS read_at, \
              connections.updated_at AS erp_updated_at, connections.announced_shipments, \
+             connections.next_poll_at, connections.paused_until, \
              (SELECT count(*) FROM outbox WHERE tenant_id = $1 AND order_id = due.order_id \
                  AND kind IN ('{message_types}') AND state = 'delivered') AS delivered, \
              (SELECT count(*) FROM outbox WHERE tenant_id = $1 \
@@ -210,7 +281,7 @@ fn batch_sql(db: &Db, limit: usize, lease: Duration) -> String {
 }
 
 /// Leases a check of a [`Batch`] until it's [put back](put_back), or for `length` at most. Returns
-/// `false` if another process was first.
+/// when the lease ends, or `None` if another process was first.
 ///
 /// Processes that read their batches at the same time get the same checks, so together they take
 /// no more than one of them would.
@@ -219,37 +290,62 @@ pub fn lease(
     tenant_id: &TenantId,
     due: &DueCheck,
     length: Duration,
-) -> Result<bool, DbError> {
+) -> Result<Option<Timestamp>, DbError> {
     let now = match due.delivered {
         Some((_, read_at)) => read_at,
         None => db.now()?,
     };
 
-    let is_free = order_checks::leased_until
-        .is_null()
-        .or(order_checks::leased_until.le(now))
-        .or(order_checks::leased_until.gt(now + 2 * length));
+    let waiting = Waiting::starting_at(now, 2 * length);
     let still_due = order_checks::table
         .find((tenant_id, &due.order_id))
-        .filter(order_checks::due_at.le(now))
-        .filter(is_free);
-
-    let leased = on_db!(db, |conn| diesel::update(still_due)
-        .set(order_checks::leased_until.eq(now + length))
-        .execute(conn))?;
-    Ok(leased == 1)
+        .filter(order_checks::due_at.le(now));
+    claim!(
+        db, still_due, order_checks::leased_until, waiting,
+        for length,
+        returning order_checks::leased_until.assume_not_null()
+    )
 }
 
-/// The check of an order that has one, whatever its place in the queue.
-pub fn of_order(db: &mut Db, tenant_id: &TenantId, order: &OrderRow) -> Result<DueCheck, DbError> {
-    let (due_at, requested_at, failing_since) = on_db!(db, |conn| order_checks::table
-        .find((tenant_id, &order.order_id))
-        .select((
-            order_checks::due_at,
-            order_checks::requested_at,
-            order_checks::failing_since
-        ))
-        .first(conn))?;
+/// Ends a lease that was to last `until` then. The check stays due.
+pub fn release(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+    until: Timestamp,
+) -> Result<(), DbError> {
+    let leased = order_checks::table
+        .find((tenant_id, order_id))
+        .filter(order_checks::leased_until.eq(until));
+
+    on_db!(db, |conn| diesel::update(leased)
+        .set(order_checks::leased_until.eq(None::<Timestamp>))
+        .execute(conn))?;
+    Ok(())
+}
+
+/// Makes an order's check due and leases it in one step, so that no other process performs it too.
+pub fn lease_out_of_turn(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+    length: Duration,
+) -> Result<DueCheck, DbError> {
+    let (due_at, requested_at, failing_since) = db.transaction(db::LOCK_WAIT, |db| {
+        let reference = slice::from_ref(&order.reference);
+        queue::make_due(db, tenant_id, reference, Priority::Routine)?;
+
+        let until = db.now()? + length;
+        let row = order_checks::table.find((tenant_id, &order.order_id));
+        Ok(on_db!(db, |conn| diesel::update(row)
+            .set(order_checks::leased_until.eq(until))
+            .returning((
+                order_checks::due_at,
+                order_checks::requested_at,
+                order_checks::failing_since
+            ))
+            .get_result(conn))?)
+    })?;
 
     Ok(DueCheck {
         order_id: order.order_id.clone(),
@@ -305,8 +401,8 @@ pub enum Ending {
     Failed(Timestamp),
 }
 
-/// Puts a check back, to be due at `next`, or never. Without a read the order no longer
-/// agrees, and keeps its figures. A difference outlasts a failure, which says nothing about it.
+/// Puts a check back, to be due at `next`, or never. Without a read the order no longer agrees, and
+/// keeps its figures and its request. A difference outlasts a failure, which says nothing about it.
 ///
 /// The check stays due if it was made due again since it was taken, because that cause may be newer
 /// than the read.
@@ -323,7 +419,8 @@ pub fn put_back(
         Ending::Failed(_) => (None, None),
     };
     let (requested_at, failing_since) = match ending {
-        Ending::Read(_) | Ending::NotReported => (None, None),
+        Ending::Read(_) => (None, None),
+        Ending::NotReported => (taken.requested_at, None),
         Ending::Failed(since) => (taken.requested_at, Some(since)),
     };
 

@@ -12,30 +12,23 @@ use order_service::db::schema::connections::{
     destination, kind, next_poll_at, paused_at, poll_error, poll_failures, polled_until, table,
     tenant_id,
 };
-use order_service::db::{Db, DbError, Timestamp, Unprepared};
+use order_service::db::{Db, DbError, Timestamp, Unprepared, Waiting};
 use order_service::id::TenantId;
-use order_service::on_db;
+use order_service::{claim, is_due, on_db};
 
 use super::due_checks;
 
 /// How often an ERP is polled for its changes.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The longest pause that an ERP can ask for. A round that is scheduled further ahead is due,
-/// because the clock has jumped back since.
-const MAX_PAUSE: Duration = Duration::from_mins(1);
-
-#[diesel::dsl::auto_type(no_type_alias)]
-fn is_due(now: Timestamp) -> _ {
-    let too_far: Timestamp = now + MAX_PAUSE + POLL_INTERVAL;
-    next_poll_at
-        .is_null()
-        .or(next_poll_at.le(now))
-        .or(next_poll_at.gt(too_far))
+/// The period in which a round waits. `max_pause` is the longest pause that an ERP can ask for.
+pub(super) fn waiting(now: Timestamp, max_pause: Duration) -> Waiting {
+    Waiting::starting_at(now, max_pause.max(POLL_INTERVAL))
 }
 
 /// The ERPs whose round may start, and that are polled or have a due check.
-pub fn due(db: &mut Db, now: Timestamp) -> Result<Vec<Connection>, DbError> {
+pub fn due(db: &mut Db, now: Timestamp, max_pause: Duration) -> Result<Vec<Connection>, DbError> {
+    let waiting = waiting(now, max_pause);
     let polled_kinds: Vec<&str> = connectors::drivers()
         .iter()
         .filter(|driver| driver.is_polled())
@@ -52,7 +45,7 @@ pub fn due(db: &mut Db, now: Timestamp) -> Result<Vec<Connection>, DbError> {
                         .or(tenant_id.eq_any(&with_due_checks)),
                 )
                 .filter(paused_at.is_null())
-                .filter(is_due(now))
+                .filter(is_due!(next_poll_at, waiting))
                 .select(Connection::as_select())
                 .into_boxed();
             if let Some(only) = only {
@@ -78,18 +71,26 @@ pub fn cursor(erp: &Connection, now: Timestamp) -> Timestamp {
 
 /// Claims the round of a polled ERP, and stores its [`cursor`]. Returns `false` if another process
 /// was first.
-pub fn claim(db: &mut Db, erp: &Connection, now: Timestamp) -> Result<bool, DbError> {
-    let row = table.find((&erp.tenant_id, Destination::Erp));
+pub fn claim(
+    db: &mut Db,
+    erp: &Connection,
+    now: Timestamp,
+    max_pause: Duration,
+) -> Result<bool, DbError> {
+    let waiting = waiting(now, max_pause);
 
-    let claimed = on_db!(db, |conn| diesel::update(row.filter(is_due(now)))
-        // If the cursor was rewound since `erp` was read, the next tick picks up the new value.
-        .filter(polled_until.is_null().or(polled_until.ge(erp.polled_until)))
-        .set((
-            next_poll_at.eq(now + POLL_INTERVAL),
-            polled_until.eq(cursor(erp, now))
-        ))
-        .execute(conn))?;
-    Ok(claimed == 1)
+    // If the cursor was rewound since `erp` was read, the next tick picks up the new value.
+    let row = table
+        .find((&erp.tenant_id, Destination::Erp))
+        .filter(polled_until.is_null().or(polled_until.ge(erp.polled_until)));
+
+    let claimed: Option<TenantId> = claim!(
+        db, row, next_poll_at, waiting,
+        for POLL_INTERVAL,
+        set polled_until.eq(cursor(erp, now)),
+        returning tenant_id
+    )?;
+    Ok(claimed.is_some())
 }
 
 /// Advances the cursor from `since` to `until`. Does nothing if the cursor was rewound meanwhile.
@@ -108,31 +109,38 @@ pub fn advance(
     Ok(())
 }
 
-/// Stores or clears the error of a round, with the number of consecutive `failures`. The next round
-/// waits for at least `pause`.
-pub fn end(
+/// Lets no round and no lookup of an ERP begin for at least `pause`.
+pub fn hold_back(
+    db: &mut Db,
+    erp: &Connection,
+    pause: Duration,
+    max_pause: Duration,
+) -> Result<(), DbError> {
+    let waiting = waiting(db.now()?, max_pause);
+    let until = waiting.now + pause;
+
+    let sooner = table
+        .find((&erp.tenant_id, Destination::Erp))
+        .filter(kind.eq(&erp.kind))
+        .filter(is_due!(next_poll_at, waiting).or(next_poll_at.lt(until)));
+    on_db!(db, |conn| diesel::update(sooner)
+        .set(next_poll_at.eq(until))
+        .execute(conn))?;
+    Ok(())
+}
+
+/// Stores or clears the error of a round, with the number of consecutive `failures`.
+pub fn set_error(
     db: &mut Db,
     erp: &Connection,
     error: Option<&str>,
     failures: i32,
-    pause: Duration,
 ) -> Result<(), DbError> {
-    let mut next_round = None;
-    let usual_pause = if connectors::is_polled(erp) {
-        POLL_INTERVAL
-    } else {
-        Duration::ZERO
-    };
-    if pause > usual_pause {
-        next_round = Some(next_poll_at.eq(db.now()? + pause.min(MAX_PAUSE)));
-    }
-
     let row = table.find((&erp.tenant_id, Destination::Erp));
     on_db!(db, |conn| diesel::update(row.filter(kind.eq(&erp.kind)))
         .set((
             poll_error.eq(error.map(storable)),
-            poll_failures.eq(failures),
-            next_round
+            poll_failures.eq(failures)
         ))
         .execute(conn))?;
     Ok(())
