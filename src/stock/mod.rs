@@ -29,6 +29,7 @@ mod pending;
 pub mod products;
 mod quantity;
 pub(crate) mod reservation;
+pub mod reservation_expiry;
 
 use demand::{Demand, Products};
 pub use quantity::Quantity;

@@ -251,7 +251,7 @@ impl Metrics {
             .observe(took.as_secs_f64());
     }
 
-    /// Counts the rows of a cleanup batch. `step` is `keys`, `bodies` or `webhook_events`.
+    /// Counts the rows of a cleanup batch. `step` is the kind of row, such as `keys`.
     pub fn count_cleaned(&self, step: &str, rows: usize) {
         self.cleaned.with_label_values(&[step]).inc_by(rows as u64);
     }

@@ -15,6 +15,7 @@ mod key_retention;
 mod orphaned_claims;
 pub mod plans;
 mod race;
+mod reservations;
 mod response_ttl;
 
 /// A day, in seconds.

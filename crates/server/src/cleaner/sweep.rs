@@ -10,6 +10,7 @@ use order_service::access::api_key;
 use order_service::commands::key_expiry;
 use order_service::db::{Db, DbError, Timestamp, tenants_where_any};
 use order_service::id::TenantId;
+use order_service::stock::reservation_expiry;
 
 model::token_enum! {
     /// The steps of a sweep. Keys come first, because deleting a key also deletes its response.
@@ -20,6 +21,8 @@ model::token_enum! {
         Bodies = "bodies",
         /// Deletes webhook events some time after they were processed.
         WebhookEvents = "webhook_events",
+        /// Deletes reservations some time after they were released or expired.
+        Reservations = "reservations",
     }
 }
 
@@ -28,7 +31,8 @@ impl SweepStep {
         match self {
             SweepStep::Keys => Some(SweepStep::Bodies),
             SweepStep::Bodies => Some(SweepStep::WebhookEvents),
-            SweepStep::WebhookEvents => None,
+            SweepStep::WebhookEvents => Some(SweepStep::Reservations),
+            SweepStep::Reservations => None,
         }
     }
 }
@@ -40,7 +44,7 @@ pub struct Batch {
     pub tenant_id: TenantId,
     /// Which kind of expired data the batch removes.
     pub step: SweepStep,
-    /// How many keys, response bodies or webhook events were deleted; at most the batch size.
+    /// How many keys, response bodies, webhook events or reservations were deleted; at most the batch size.
     pub rows: usize,
 }
 
@@ -57,7 +61,12 @@ impl Sweep {
     /// without work costs no statement. `limit` is the batch size.
     pub fn begin(db: &mut Db, limit: u32) -> Result<Sweep, DbError> {
         let now = db.now()?;
-        let has_work = [key_expiry::has_expired_sql(), inbox_rows::has_expired_sql()].concat();
+        let has_work = [
+            key_expiry::has_expired_sql(),
+            inbox_rows::has_expired_sql(),
+            reservation_expiry::has_expired_sql(db),
+        ]
+        .concat();
 
         let mut waiting = VecDeque::new();
         for tenant_id in tenants_where_any(db, &has_work, now)? {
@@ -75,7 +84,9 @@ impl Sweep {
     /// Whether some of its work has been due for longer than `by`.
     pub(super) fn is_overdue(&self, db: &mut Db, by: Duration) -> Result<bool, DbError> {
         for (tenant_id, _) in &self.waiting {
-            if first_step(db, tenant_id, self.now - by)?.is_some() {
+            // Releases up to 1.1 kept reservations for ever, so old ones say nothing about the clock.
+            let step = first_step(db, tenant_id, self.now - by)?;
+            if step.is_some_and(|step| step != SweepStep::Reservations) {
                 return Ok(true);
             }
         }
@@ -107,6 +118,9 @@ impl Sweep {
             SweepStep::Keys => key_expiry::forget_keys(db, &tenant_id, self.now, self.limit),
             SweepStep::Bodies => key_expiry::drop_bodies(db, &tenant_id, self.now, self.limit),
             SweepStep::WebhookEvents => inbox_rows::purge(db, &tenant_id, self.now, self.limit),
+            SweepStep::Reservations => {
+                reservation_expiry::purge(db, &tenant_id, self.now, self.limit)
+            }
         })?;
         // A short batch does not end the step: a few locked rows must not postpone all the others.
         let next = if rows > 0 { Some(step) } else { step.next() };
@@ -134,8 +148,9 @@ fn first_step(
     Ok(match due {
         (true, _) => Some(SweepStep::Keys),
         (_, true) => Some(SweepStep::Bodies),
-        (false, false) => {
-            inbox_rows::has_expired(db, tenant_id, now)?.then_some(SweepStep::WebhookEvents)
+        _ if inbox_rows::has_expired(db, tenant_id, now)? => Some(SweepStep::WebhookEvents),
+        _ => {
+            reservation_expiry::has_expired(db, tenant_id, now)?.then_some(SweepStep::Reservations)
         }
     })
 }
@@ -151,6 +166,8 @@ pub struct Due {
     pub bodies: i64,
     /// Webhook events.
     pub webhook_events: i64,
+    /// Reservations.
+    pub reservations: i64,
 }
 
 /// Counts what is due now, for each tenant that has any. Read-only; scans every due index entry.
@@ -161,12 +178,14 @@ pub fn due(db: &mut Db) -> Result<Vec<Due>, DbError> {
         for tenant_id in api_key::tenants(db)? {
             let (keys, bodies) = key_expiry::count_expired(db, &tenant_id, now)?;
             let webhook_events = inbox_rows::count_expired(db, &tenant_id, now)?;
-            if (keys, bodies, webhook_events) != (0, 0, 0) {
+            let reservations = reservation_expiry::count_expired(db, &tenant_id, now)?;
+            if (keys, bodies, webhook_events, reservations) != (0, 0, 0, 0) {
                 due.push(Due {
                     tenant_id,
                     keys,
                     bodies,
                     webhook_events,
+                    reservations,
                 });
             }
         }

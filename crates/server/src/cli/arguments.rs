@@ -376,10 +376,11 @@ fn clean(config: &Config, dry_run: bool, force: bool) -> Result<(), CliError> {
                 keys,
                 bodies,
                 webhook_events,
+                reservations,
             } = due;
             writeln!(
                 stdout(),
-                "{tenant_id}\t{keys} keys to delete\t{bodies} responses to delete\t{webhook_events} webhook events to delete"
+                "{tenant_id}\t{keys} keys to delete\t{bodies} responses to delete\t{webhook_events} webhook events to delete\t{reservations} reservations to delete"
             )?;
         }
         return Ok(());
@@ -392,19 +393,21 @@ fn clean(config: &Config, dry_run: bool, force: bool) -> Result<(), CliError> {
         .into());
     }
     let cleaner = Cleaner::new(Pool::single(&config.database, config.pool_timeout));
-    let mut done: BTreeMap<TenantId, [usize; 3]> = BTreeMap::new();
+    let mut done: BTreeMap<TenantId, [usize; 4]> = BTreeMap::new();
     let swept = actix_web::rt::System::new().block_on(cleaner.run_once(|batch| {
-        let [keys, bodies, webhook_events] = done.entry(batch.tenant_id.clone()).or_default();
+        let [keys, bodies, webhook_events, reservations] =
+            done.entry(batch.tenant_id.clone()).or_default();
         match batch.step {
             SweepStep::Keys => *keys += batch.rows,
             SweepStep::Bodies => *bodies += batch.rows,
             SweepStep::WebhookEvents => *webhook_events += batch.rows,
+            SweepStep::Reservations => *reservations += batch.rows,
         }
     }));
-    for (tenant_id, [keys, bodies, webhook_events]) in done {
+    for (tenant_id, [keys, bodies, webhook_events, reservations]) in done {
         writeln!(
             stdout(),
-            "{tenant_id}\t{keys} keys deleted\t{bodies} responses deleted\t{webhook_events} webhook events deleted"
+            "{tenant_id}\t{keys} keys deleted\t{bodies} responses deleted\t{webhook_events} webhook events deleted\t{reservations} reservations deleted"
         )?;
     }
     Ok(swept?)

@@ -127,9 +127,12 @@ impl Runner<'_, '_> {
             return;
         };
         let (id, tenant) = (&reservation.id, &self.names.tenants[tenant]);
+
+        // The cleaner would delete a reservation that expired long ago.
+        let an_hour_ago = crate::server::retention::clock_plus(self.fixture.database, -3_600);
         self.fixture.database.execute(&format!(
-            "UPDATE reservations SET expires_at = '{LONG_AGO}' WHERE tenant_id = '{tenant}' AND reservation_id = '{id}'; \
-             UPDATE reservation_lines SET held_until = '{LONG_AGO}' WHERE tenant_id = '{tenant}' \
+            "UPDATE reservations SET expires_at = {an_hour_ago} WHERE tenant_id = '{tenant}' AND reservation_id = '{id}'; \
+             UPDATE reservation_lines SET held_until = {an_hour_ago} WHERE tenant_id = '{tenant}' \
              AND reservation_id = '{id}' AND held_until IS NOT NULL"
         ));
         if reservation.state == "reserved" {

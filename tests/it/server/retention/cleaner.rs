@@ -255,14 +255,14 @@ async fn the_cli_counts_and_cleans_while_the_service_runs(world: World) {
 
     let counted = retention(&["--dry-run"]);
     assert_snapshot!(counted, @"
-    acme	3 keys to delete	4 responses to delete	0 webhook events to delete
-    zeta	0 keys to delete	2 responses to delete	0 webhook events to delete
+    acme	3 keys to delete	4 responses to delete	0 webhook events to delete	0 reservations to delete
+    zeta	0 keys to delete	2 responses to delete	0 webhook events to delete	0 reservations to delete
     ");
     assert_eq!(retention(&["--dry-run"]), counted);
     assert_eq!((world.count("claims"), bodies_kept(&world)), (10, 10));
     assert_snapshot!(retention(&[]), @"
-    acme	3 keys deleted	4 responses deleted	0 webhook events deleted
-    zeta	0 keys deleted	2 responses deleted	0 webhook events deleted
+    acme	3 keys deleted	4 responses deleted	0 webhook events deleted	0 reservations deleted
+    zeta	0 keys deleted	2 responses deleted	0 webhook events deleted	0 reservations deleted
     ");
     assert_eq!((world.count("claims"), bodies_kept(&world)), (7, 1));
     assert_eq!(retention(&[]), "");

@@ -107,7 +107,7 @@ async fn replays_race_with_the_cleaner(world: World) {
                 ..
             }) => bodies += rows,
             Some(Batch {
-                step: SweepStep::WebhookEvents,
+                step: SweepStep::WebhookEvents | SweepStep::Reservations,
                 ..
             })
             | None => {}
