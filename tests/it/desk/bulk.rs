@@ -68,15 +68,14 @@ impl Trade<'_> {
             .expect(201);
     }
 
-    /// The operator cancels an order that the ERP has, and the ERP responds like this.
-    async fn cancel(&self, order_id: &str, response: Step) {
-        self.erp.script(&[response]);
+    /// The operator cancels an order, which the ERP will decline.
+    async fn cancel_in_vain(&self, order_id: &str) {
+        self.erp.script(&[Step::Reject("It's packed.")]);
         let path = format!("/desk/orders/{order_id}/cancel");
         self.operator
             .post(&path, &[("reason", "Asked.")])
             .await
             .expect(303);
-        self.relay.drain(self.world).await;
     }
 
     fn raise(&self, order_id: &str, issue: Issue) {
@@ -167,10 +166,11 @@ async fn closing_sends_what_the_preview_says_for_every_issue_code(world: World) 
         }
     }
     trade.relay.drain(&world).await;
-    for (order_id, code, is_stopped) in &orders {
-        if *is_stopped {
-            trade.cancel(order_id, Step::Reject("It's packed.")).await;
-        }
+    for (order_id, ..) in orders.iter().filter(|(.., is_stopped)| *is_stopped) {
+        trade.cancel_in_vain(order_id).await;
+    }
+    trade.relay.drain(&world).await;
+    for (order_id, code, _) in &orders {
         let mut issue = Issue::new(*code).subject("1");
         issue.params.amount = Some("5".to_owned());
         issue.params.currency = Some("EUR".to_owned());
@@ -205,7 +205,8 @@ async fn a_declined_cancellation_is_left_for_a_decision_of_its_own(world: World)
     let trade = Trade::new(&world).await;
     let order_id = trade.order("1").await;
     trade.relay.drain(&world).await;
-    trade.cancel(&order_id, Step::Reject("It's packed.")).await;
+    trade.cancel_in_vain(&order_id).await;
+    trade.relay.drain(&world).await;
 
     let preview = trade.preview().await;
     assert_snapshot!(html::text(&preview, ".cause strong"), @"Closing this issue would let the goods ship. Resolve it on the order page.");
@@ -245,7 +246,7 @@ async fn the_preview_of_abandoning_a_payment_lists_the_messages_that_follow(worl
     let preview = trade.preview().await;
     assert_snapshot!(html::text(&preview, ".consequences p"), @"
     The payment is sent to the ERP.
-    The release is sent to the ERP.
+    The release is sent to the ERP, so that the goods can ship.
     The payment will never be sent to the ERP.
     ");
     assert_eq!(trade.confirm(&preview).await, "/desk/issues?done=closed");

@@ -134,6 +134,7 @@ async fn the_review_says_whether_a_refund_cancels_the_order(world: World) {
     30.00 EUR will be left for the customer to pay.
     Unshipped goods won't ship.
     The payment reversal is sent to the ERP.
+    A new issue opens: A payment was reversed, so the customer owes money again (30.00 EUR).
     This cannot be undone.
     ");
     assert!(!review("#returned", "29,99").await.contains("cancel"));

@@ -1,5 +1,6 @@
 //! Puts what a command would do into sentences, for the pages that ask for a confirmation.
 
+use connector::erp::MessageType;
 use ledger::{Ledger, OrderState};
 use order_service::commands::Forecast;
 use order_service::orders::rows::order::Fulfilment;
@@ -31,9 +32,14 @@ pub fn sentences(forecast: &Forecast<'_>) -> Vec<String> {
 
     let lacks_order = matches!(after.state(), OrderState::Accepted | OrderState::Rejected);
     for &kind in &forecast.sent {
-        let waits = lacks_order && kind.after_export().is_some();
-        let when = if waits { ", after the order" } else { "" };
-        sentences.push(about(kind, "is sent", when));
+        let remark = if lacks_order && kind.after_export().is_some() {
+            ", after the order"
+        } else if kind == Kind::Erp(MessageType::OrderReleased) {
+            ", so that the goods can ship"
+        } else {
+            ""
+        };
+        sentences.push(about(kind, "is sent", remark));
     }
     for &kind in &forecast.dropped {
         sentences.push(about(kind, "will never be sent", ""));
@@ -55,7 +61,7 @@ pub fn sentences(forecast: &Forecast<'_>) -> Vec<String> {
     sentences
 }
 
-fn about(kind: Kind, fate: &str, when: &str) -> String {
+fn about(kind: Kind, fate: &str, remark: &str) -> String {
     let (what, who) = (subject(kind), receiver(kind));
-    capitalized(&format!("{what} {fate} to {who}{when}."))
+    capitalized(&format!("{what} {fate} to {who}{remark}."))
 }
