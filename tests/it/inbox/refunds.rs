@@ -8,7 +8,7 @@ use order_service::issues;
 use serde_json::{Value, json};
 use support::db_test;
 use support::erp::FakeErp;
-use support::relay::{ManualRelay, connect};
+use support::relay::{ManualRelay, connect, connect_sandbox};
 use support::scripted::{Action, Scripted};
 use support::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox};
 use support::world::{TENANT, World};
@@ -194,6 +194,9 @@ async fn every_order_that_waits_for_the_shop_is_fetched_eventually(world: World)
 #[db_test(either)]
 async fn full_refund_before_any_parcel_cancels_even_a_completed_order(world: World) {
     let shop = Woo::connect(&world);
+    // This ERP would have reported a parcel.
+    connect_sandbox(&world, TENANT);
+
     for (id, completed) in [(1, None), (2, Some("2026-12-17T06:28:27"))] {
         send(
             &world,
