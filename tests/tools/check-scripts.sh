@@ -69,7 +69,8 @@ echo "$checked" | on_each awk 'FILENAME ~ /\.sh$/ || /^#!.*[\/ ](ba|da)?sh( |$)/
 
 echo "$checked" | grep -E '\.[cm]?[jt]s$' |
     on_each env NODE_PATH="$tools/node_modules" eslint --config tests/eslint.config.cjs --max-warnings 0 || failed=1
-echo "$checked" | grep -E '\.[cm]?ts$' |
+# check-contract.sh compiles the generated clients' users, once it has generated what they import.
+echo "$checked" | grep -E '\.[cm]?ts$' | grep -v '^tests/tools/generated-clients/' |
     on_each tsc --noEmit --strict --module nodenext --target esnext --types node \
         --typeRoots "$tools/node_modules/@types" || failed=1
 
