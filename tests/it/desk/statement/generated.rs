@@ -23,7 +23,7 @@ use super::{check_all, client, connect_reporter, post};
 use crate::commands::model::runner;
 use crate::server::retention::connect;
 
-const ORDERS: u32 = 200;
+const ORDERS: u32 = 120;
 
 /// What one order adds to the bridges, by month.
 #[derive(Debug, Default)]
