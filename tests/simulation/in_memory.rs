@@ -122,6 +122,7 @@ impl Service {
             Erp::FollowsMessages => {
                 let reopens = Capabilities {
                     reopens: true,
+                    reports_shipments: true,
                     ..Capabilities::default()
                 };
                 (reopens, false)
