@@ -6,9 +6,9 @@ use support::relay::connect_sandbox;
 use support::woocommerce::Woo;
 use support::world::{TENANT, World};
 
-use super::codes;
 use super::issues::send;
-use super::out_of_order::at;
+use super::out_of_order::{at, ship};
+use super::{codes, has_only};
 
 const CAN_BE_LATE: &str = "orders WHERE to_ship_since IS NOT NULL";
 const CANCELLED: &str = "orders WHERE status IN ('cancelling', 'cancelled')";
@@ -79,4 +79,15 @@ async fn an_erp_that_reports_shipments_is_believed_over_the_shop(world: World) {
 
     send(&world, &shop, &fully_refunded(completed(10))).await;
     assert_eq!(world.count(CANCELLED), 1);
+}
+
+#[db_test(either)]
+async fn a_shipment_that_is_posted_after_the_refund_is_still_an_issue(world: World) {
+    let shop = Woo::connect(&world);
+    send(&world, &shop, &completed(9)).await;
+
+    // The shipment is recorded today, and the refund has the date of the captures.
+    ship(&world).await;
+    send(&world, &shop, &fully_refunded(completed(10))).await;
+    assert!(has_only(&world, "refunded_but_shipped"));
 }

@@ -231,8 +231,11 @@ impl InboxPlanner<'_> {
             return false;
         }
 
-        // An ERP that has only just got the order hasn't shipped it, and must not do so now.
-        if self.facts.is_shipped_by_shops_word() && !self.is_just_imported(ours) {
+        // An ERP that has posted a shipment knows better than the shop. And one that has only just
+        // got the order hasn't shipped it, and must not do so now.
+        let has_no_shipment = ours.ledger.fulfilment() == Fulfilment::Open;
+        if self.facts.is_shipped_by_shops_word() && has_no_shipment && !self.is_just_imported(ours)
+        {
             return false;
         }
 
