@@ -122,7 +122,6 @@ impl Service {
             Erp::FollowsMessages => {
                 let reopens = Capabilities {
                     reopens: true,
-                    reports_shipments: true,
                     ..Capabilities::default()
                 };
                 (reopens, false)

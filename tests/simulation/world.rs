@@ -9,7 +9,7 @@ use connector::shop::Snapshot;
 use ledger::{CancelledBy, LedgerEvent};
 
 use crate::erp::{ErpSale, Movement};
-use crate::generator::{BookingFault, Dispute, Event, Setup, Step, Webhook};
+use crate::generator::{BookingFault, Dispute, Erp, Event, Setup, Step, Webhook};
 use crate::in_memory::{Bug, Service, read};
 use crate::shop::{Shop, Status};
 use crate::snapshot::{PAYMENT_NAME, name_of_payout, time};
@@ -75,6 +75,17 @@ impl World {
             self.shop.paid_at.is_some() && self.service.snapshot.payment.is_none();
         if is_payment_unseen && event.changes_amount_to_pay() {
             self.poll_shop();
+        }
+
+        // If an ERP isn't sure to report its shipments, the service takes the shop's word that goods
+        // have left. It can't protect staff who complete an order earlier.
+        let has_parcel = self
+            .sale
+            .as_ref()
+            .is_some_and(|sale| !sale.parcels.is_empty());
+        if matches!(event, Event::Complete) && self.setup.erp == Erp::FollowsMessages && !has_parcel
+        {
+            return;
         }
 
         self.in_shop(step.webhook, |shop, tick| shop.play(event, tick));
