@@ -41,10 +41,8 @@ impl Citus {
         assert!(is_enabled(), "run this test with `make test-citus`");
 
         CITUS.get_or_init(|| {
-            let servers = [(); 3].map(|()| Cluster::start("--auth=md5", &SETTINGS, None));
-            for server in &servers {
-                server.learn_passwords(&servers);
-            }
+            let mut servers = [(); 3].map(|()| Cluster::start("--auth=md5", &SETTINGS, None));
+            Cluster::share_password(&mut servers);
             Self { servers }
         })
     }

@@ -314,15 +314,22 @@ impl Cluster {
         self.port
     }
 
-    /// Lets this server log in to these servers as their superuser.
-    pub(crate) fn learn_passwords(&self, servers: &[Self]) {
-        let entry = |server: &Self| format!("*:{}:*:postgres:{}\n", server.port, server.password);
-        let file = self.home.join(".pgpass");
+    /// Gives these servers the first one's password, and lets them log in to each other. Citus copies
+    /// that password to its workers anyway.
+    pub(crate) fn share_password(servers: &mut [Self]) {
+        let password = servers[0].password.clone();
 
-        fs::write(&file, servers.iter().map(entry).collect::<String>())
-            .expect("the directory is writable");
-        fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).expect("the file is ours");
-        give_to_server(&file);
+        for server in servers {
+            server.execute(&format!("ALTER ROLE postgres PASSWORD '{password}'"));
+            server.password.clone_from(&password);
+
+            let file = server.home.join(".pgpass");
+            fs::write(&file, format!("127.0.0.1:*:*:postgres:{password}\n"))
+                .expect("the directory is writable");
+            fs::set_permissions(&file, fs::Permissions::from_mode(0o600))
+                .expect("the file is ours");
+            give_to_server(&file);
+        }
     }
 
     /// Ends all connections to a database, and refuses new ones.
