@@ -24,14 +24,14 @@ const SCHEDULES: [(&str, &str, i64); 6] = [
     ("inbox_events", "due_at", 600),
     ("order_checks", "due_at", 20 * DAY),
     ("recipients", "next_check_at", 900),
-    ("shops", "next_poll_at", 900),
+    ("shops", "next_poll_at", 300),
     ("stock_syncs", "next_round_at", 900),
 ];
 
 const SETTINGS: [(&str, &str); 4] = [
     ("ORDERS_RETRY_CAP", "15m"),
     ("ORDERS_NOTIFY_INTERVAL", "15m"),
-    ("ORDERS_SHOP_INTERVAL", "15m"),
+    ("ORDERS_SHOP_INTERVAL", "5m"),
     ("ORDERS_STOCK_INTERVAL", "15m"),
 ];
 

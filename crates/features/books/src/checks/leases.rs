@@ -25,8 +25,8 @@ pub(super) struct Leases {
 pub(super) struct Room {
     /// How many of its checks wait for a response.
     pub(super) requests: usize,
-    /// How many have their response, and so are leased without occupying a slot.
-    pub(super) responded: usize,
+    /// Whether others have their response, and so may be leased without occupying a slot.
+    pub(super) has_responses: bool,
     /// How many checks may begin that aren't requested.
     pub(super) allowance: usize,
 }
@@ -61,7 +61,10 @@ impl Leases {
         lane.write(move |db| {
             // One more than can be leased shows whether more are due.
             let wanted = limits.parallel - room.requests + 1;
-            let batch = due_checks::next_batch(db, &erp, due_by, wanted, limits)?;
+            let mut batch = due_checks::next_batch(db, &erp, due_by, wanted, limits)?;
+            if room.has_responses && !batch.checks.is_empty() {
+                batch.lookups = leases.of_other_processes(db, &erp)? + room.requests;
+            }
             let slots = free_slots(&batch, limits.parallel, room);
 
             let mut taken = Taken {
@@ -78,6 +81,17 @@ impl Leases {
             Ok(taken)
         })
         .await
+    }
+
+    /// How many of a receiver's checks other processes have leased.
+    fn of_other_processes(&self, db: &mut Db, erp: &Connection) -> Result<usize, DbError> {
+        let leased = due_checks::leased(db, &erp.tenant_id, self.limits.lease)?;
+
+        let held = self.held();
+        let is_foreign = |(order_id, until): &(OrderId, Timestamp)| {
+            held.get(&(erp.tenant_id.clone(), order_id.clone())) != Some(until)
+        };
+        Ok(leased.into_iter().filter(is_foreign).count())
     }
 
     /// Takes note that a check has ended.
@@ -112,8 +126,8 @@ fn key(erp: &Connection, due: &DueCheck) -> (TenantId, OrderId) {
 
 /// How many checks of a batch may begin.
 fn free_slots(batch: &Batch, parallel: usize, room: Room) -> usize {
-    let lookups = batch.lookups.saturating_sub(room.responded);
-    let mut free = parallel.saturating_sub(batch.deliveries + lookups.max(room.requests));
+    let lookups = batch.lookups.max(room.requests);
+    let mut free = parallel.saturating_sub(batch.deliveries + lookups);
 
     // A customer may be waiting for a requested check, so one runs even beside a backlog of
     // deliveries, or the leases of a process that has crashed.

@@ -186,7 +186,7 @@ impl<'a> Lookups<'a> {
 
         Some(Room {
             requests: self.requests,
-            responded: self.in_flight.len() - self.requests,
+            has_responses: self.in_flight.len() > self.requests,
             allowance: spacing.allowance(now),
         })
     }

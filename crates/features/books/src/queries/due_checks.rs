@@ -307,6 +307,25 @@ pub fn lease(
     )
 }
 
+/// The orders whose checks are leased, each with the end of its lease. `length` is that of a lease.
+pub fn leased(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    length: Duration,
+) -> Result<Vec<(OrderId, Timestamp)>, DbError> {
+    let Waiting { now, horizon } = Waiting::from_now(db, 2 * length)?;
+
+    Ok(on_db!(db, |conn| order_checks::table
+        .filter(order_checks::tenant_id.eq(tenant_id))
+        .filter(order_checks::leased_until.gt(now))
+        .filter(order_checks::leased_until.le(horizon))
+        .select((
+            order_checks::order_id,
+            order_checks::leased_until.assume_not_null()
+        ))
+        .load(conn))?)
+}
+
 /// Ends a lease that was to last `until` then. The check stays due.
 pub fn release(
     db: &mut Db,
