@@ -35,6 +35,9 @@ static SQLITE_TEMPLATE: LazyLock<Vec<u8>> = LazyLock::new(|| {
     fs::read(sqlite_path(database.url())).expect("the migrations created the file")
 });
 
+/// Converts the rows of the PostgreSQL relation `row`, which has to follow.
+const AS_JSON: &str = "SELECT to_jsonb(row)::text AS json FROM";
+
 /// The two supported databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
@@ -160,10 +163,13 @@ impl Database {
             Place::Sqlite { .. } => sqlite_rows(&mut open_sqlite(&self.url), query),
             Place::Postgres { .. } => self
                 .on_postgres(|connection| {
-                    sql_query(format!(
-                        "SELECT to_jsonb(row)::text AS json FROM ({query}) AS row"
-                    ))
-                    .load(connection)
+                    // A Citus worker would lose the names of the columns.
+                    let rows = if citus::is_enabled() {
+                        format!("WITH row AS MATERIALIZED ({query}) {AS_JSON} row")
+                    } else {
+                        format!("{AS_JSON} ({query}) AS row")
+                    };
+                    sql_query(rows).load(connection)
                 })
                 .map(|rows| {
                     rows.into_iter()
