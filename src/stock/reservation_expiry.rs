@@ -99,7 +99,7 @@ pub fn purge(
     let lines = reservation_lines::table
         .filter(reservation_lines::tenant_id.eq(tenant_id))
         .filter(reservation_lines::reservation_id.eq_any(&ids));
-    let skus: Vec<String> = on_db!(&mut *db, |conn| Unprepared(
+    let mut skus: Vec<String> = on_db!(&mut *db, |conn| Unprepared(
         lines.clone().select(reservation_lines::sku).distinct()
     )
     .load(conn))?;
@@ -107,7 +107,11 @@ pub fn purge(
         .execute(conn))?;
 
     // `changedSince` has found these SKUs by their reservations, and must go on listing them.
+    skus.sort_unstable();
     for skus in skus.chunks(SKUS_PER_UPDATE) {
+        let names: Vec<&str> = skus.iter().map(String::as_str).collect();
+        super::lock(db, tenant_id, &names)?;
+
         let unmarked = stock::table
             .filter(stock::tenant_id.eq(tenant_id))
             .filter(stock::sku.eq_any(skus))
