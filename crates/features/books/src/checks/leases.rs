@@ -75,7 +75,10 @@ impl Leases {
             for due in batch.checks.into_iter().take(slots) {
                 if let Some(until) = due_checks::lease(db, &erp.tenant_id, &due, limits.lease)? {
                     leases.held().insert(key(&erp, &due), until);
-                    taken.checks.push(due);
+                    taken.checks.push(DueCheck {
+                        leased_until: Some(until),
+                        ..due
+                    });
                 }
             }
             Ok(taken)
@@ -94,9 +97,12 @@ impl Leases {
         Ok(leased.into_iter().filter(is_foreign).count())
     }
 
-    /// Takes note that a check has ended.
+    /// Takes note that a check has ended. Its order may have been leased again since.
     pub(super) fn forget(&self, erp: &Connection, due: &DueCheck) {
-        self.held().remove(&key(erp, due));
+        let (mut held, key) = (self.held(), key(erp, due));
+        if held.get(&key) == due.leased_until.as_ref() {
+            held.remove(&key);
+        }
     }
 
     /// Ends the leases of all checks that were cut short.

@@ -66,6 +66,8 @@ pub struct DueCheck {
     pub is_routine: bool,
     /// The result of [`delivered_by_now`], if the lookup follows immediately.
     pub delivered: Option<(usize, Timestamp)>,
+    /// When this process's lease of it ends, if it has one.
+    pub leased_until: Option<Timestamp>,
 }
 
 impl DueCheck {
@@ -215,6 +217,7 @@ pub fn next_batch(
             due_at: row.due_at,
             requested_at: row.requested_at,
             failing_since: row.failing_since,
+            leased_until: None,
         })
         .collect();
     checks.sort_by_key(|due| (!due.is_requested(), due.is_routine, due.is_failing()));
@@ -350,7 +353,7 @@ pub fn lease_out_of_turn(
     order: &OrderRow,
     length: Duration,
 ) -> Result<DueCheck, DbError> {
-    let (due_at, requested_at, failing_since) = db.transaction(db::LOCK_WAIT, |db| {
+    let (due_at, requested_at, failing_since, leased_until) = db.transaction(db::LOCK_WAIT, |db| {
         let reference = slice::from_ref(&order.reference);
         queue::make_due(db, tenant_id, reference, Priority::Routine)?;
 
@@ -361,7 +364,8 @@ pub fn lease_out_of_turn(
             .returning((
                 order_checks::due_at,
                 order_checks::requested_at,
-                order_checks::failing_since
+                order_checks::failing_since,
+                order_checks::leased_until
             ))
             .get_result(conn))?)
     })?;
@@ -374,6 +378,7 @@ pub fn lease_out_of_turn(
         failing_since,
         is_routine: true,
         delivered: None,
+        leased_until,
     })
 }
 
