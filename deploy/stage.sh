@@ -25,7 +25,7 @@ done
 
 # The other links lead to source code, which a release doesn't have. They become plain text.
 find "$doc" -name '*.md' -exec perl -0pi -e '
-    my $directory = $ARGV =~ s{[^/]*$}{}r;
+    my $directory = $ARGV =~ s|[^/]*$||r;
     s{\[([^][]*)\]\(([^():\s#]+)(?:#[^()\s]*)?\)}{-e "$directory$2" ? $& : $1}ge' {} +
 
 "$program" man "$share/man/man1"
