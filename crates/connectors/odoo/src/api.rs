@@ -455,8 +455,8 @@ impl Api {
     ) -> Result<Reply, Failure> {
         let name = reply.text("name").unwrap_or_default();
         let message = reply.text("message").unwrap_or_default();
-        // A proxy may quote the request. A password that serves as the key can be too short for the
-        // redactor.
+        // A proxy may quote the request. The redactor leaves a short password, which may serve as
+        // the key, where it's part of a longer word.
         let message = self.client.redactor().redact(message);
         let message = shortened(&message.replace(&self.key, "[API key]"));
         let wrong = |text: String| Err(Failure::Misconfigured(text));
