@@ -65,7 +65,8 @@ def apply(message):
     if message["type"] == "operation.updated":
         operation = message["operation"]
         SHOP.execute(
-            "REPLACE INTO results VALUES (?, ?, ?, ?)",
+            "INSERT INTO results VALUES (?, ?, ?, ?) ON CONFLICT (command, key) DO UPDATE"
+            " SET status = excluded.status, error = excluded.error WHERE status NOT IN ('succeeded', 'failed')",
             (operation["command"], message["idempotencyKey"], operation["status"], operation["error"]),
         )
 

@@ -148,7 +148,7 @@ fn has_listener<'a>(tenant_id: &'a TenantId) -> _ {
 fn announce(
     db: &mut Db,
     tenant_id: &TenantId,
-    operation: StoredOperation,
+    mut operation: StoredOperation,
     now: Timestamp,
 ) -> Result<(), DbError> {
     let Some(order_id) = operation.row.order_id.clone() else {
@@ -164,6 +164,13 @@ fn announce(
         .is_some_and(|connection| ShopWebhook::wants_results(&connection.options));
     if !has_asked {
         return Ok(());
+    }
+
+    // No later erasure would remove this copy.
+    if order.erased_at.is_some()
+        && let Some(delivery) = &mut operation.delivery
+    {
+        delivery.erase_details();
     }
 
     let key = operation.row.idempotency_key.clone();

@@ -11,7 +11,7 @@ use diesel::dsl::{sql, sum};
 use diesel::prelude::*;
 use diesel::sql_types::Integer;
 
-use super::message::State;
+use super::message::{Kind, State};
 use crate::connections::connection::outcome::Outcome;
 use crate::connections::connection::{self, Destination};
 use crate::connections::connectors;
@@ -72,6 +72,12 @@ impl OpenMessage {
             self.state == State::DeadLetter && self.last_outcome == Some(Outcome::Rejected);
 
         is_money && is_rejected
+    }
+
+    /// Whether this is an operation's result that waits for an operator. It must not keep a shipment
+    /// or a cancellation from the shop.
+    fn is_dead_letter_result(&self) -> bool {
+        self.kind == Kind::OperationUpdated.as_str() && self.state == State::DeadLetter
     }
 
     /// Whether this message lets the order's later messages go first. A bookkeeping message does,
@@ -141,7 +147,7 @@ fn open_messages(
     )
     .load(conn))?;
 
-    found.retain(|message| !message.is_rejected_money());
+    found.retain(|message| !message.is_rejected_money() && !message.is_dead_letter_result());
 
     // The sort is stable, so the other messages of an order keep their positions.
     for messages in found.chunk_by_mut(|one, other| one.order_id == other.order_id) {

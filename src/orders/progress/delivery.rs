@@ -81,6 +81,17 @@ impl Delivery {
         }
     }
 
+    /// Removes the receiver's words, which may name the customer.
+    pub(crate) fn erase_details(&mut self) {
+        let (Delivery::Erp(ErpDelivery { attempts, .. })
+        | Delivery::Mail(MessageDelivery { attempts, .. })
+        | Delivery::Shop(MessageDelivery { attempts, .. })) = self;
+
+        for attempt in attempts {
+            attempt.detail = None;
+        }
+    }
+
     /// Whether no attempt was ever made, as when the tenant has no connection.
     pub(crate) fn is_untouched(&self) -> bool {
         let (Delivery::Erp(ErpDelivery { state, .. })

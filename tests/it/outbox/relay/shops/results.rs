@@ -142,6 +142,31 @@ async fn a_shop_hears_that_an_operator_is_needed_and_what_came_of_it(world: Worl
     assert_eq!(statuses, ["unresolved", "processing", "succeeded"]);
 }
 
+#[db_test(either)]
+async fn a_rejected_result_holds_nothing_back_and_an_erased_order_has_no_words(world: World) {
+    let (erp, receiver) = (FakeErp::start(), FakeErp::start());
+    let shop = shop_with(&world, &erp, "lookup");
+    subscribe(&world, "web", &receiver.url(), &["--results"]);
+    let relay = ManualRelay::new(&world, &[]);
+
+    receiver.script(&[Step::Reject("unknown key")]);
+    let (order_id, _) = create(&shop, "1").await;
+    relay.drain(&world).await;
+    assert_eq!(world.count("outbox WHERE state = 'dead_letter'"), 1);
+
+    let erase = "UPDATE orders SET erased_at = created_at";
+    world.database().execute(erase);
+    erp.script(&[Step::Reject("Anna is blocked")]);
+    let payment = json!({"orderId": order_id, "amount": 9, "currency": "EUR", "method": "card"});
+    shop.post("/v1/payments", "pay", &payment).await.expect(201);
+    relay.drain(&world).await;
+
+    let told = events(&receiver);
+    assert_eq!(told.len(), 2, "{told:?}");
+    assert_eq!(told[1]["operation"]["status"], "unresolved");
+    assert_eq!(world.count("outbox WHERE payload LIKE '%Anna%'"), 0);
+}
+
 #[db_test]
 async fn only_a_shop_that_asks_gets_results_or_costs_a_statement(world: World) {
     let (erp, receiver) = (FakeErp::start(), FakeErp::start());
