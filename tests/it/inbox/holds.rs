@@ -362,6 +362,7 @@ async fn an_imported_pre_order_waits_for_its_release(world: World) {
     let shop = Woo::with_settings(&world, r#"{"shipUnpaid":["cheque"]}"#);
     send(&world, &shop, &unpaid(7, "cheque", "pre-ordered")).await;
     assert!(has_only(&world, "unknown_status"));
+    assert!(!text(&world).contains("choose Import"));
 
     resolve(&world, "TRUE", IssueResolution::Import);
     work(&world, &inbox(&world, &[])).await;

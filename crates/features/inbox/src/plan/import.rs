@@ -79,7 +79,14 @@ impl InboxPlanner<'_> {
         // A custom status may or may not mean a purchase.
         if current.stage == Stage::Unknown && !self.was_purchased_earlier() {
             self.keep_issues(&[IssueCode::ImportUnconfirmed]);
-            self.raise(Issue::new(IssueCode::UnknownStatus).value(&current.status));
+            let mut issue = Issue::new(IssueCode::UnknownStatus).value(&current.status);
+            if current.on_hold {
+                issue = issue.advice(
+                    "Its goods aren't meant to ship yet. The order is imported once it has a \
+                     status such as Processing, so you can leave this issue open.",
+                );
+            }
+            self.raise(issue);
             return;
         }
 
