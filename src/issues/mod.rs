@@ -26,7 +26,7 @@ pub mod of_erp;
 mod of_inbox;
 pub mod of_shop;
 mod order_form;
-pub(crate) mod other_site;
+pub mod other_site;
 mod question;
 mod rechecks;
 mod resolution;

@@ -64,6 +64,22 @@ pub(super) fn accept(
     Ok(true)
 }
 
+/// Queues the webhooks of each sender that has become the shop's address, and ends its issue. Call
+/// it in the transaction that saves the shop.
+pub fn follow_address(
+    db: &mut Db,
+    shop: &Shop,
+    connector: &dyn ShopConnector,
+) -> Result<(), DbError> {
+    for (issue, _) in of_shop::with_code(db, shop, IssueCode::WebhookFromOtherSite)? {
+        if shop.accepts(connector, &issue.subject) {
+            senders::queue(db, shop, &issue.subject)?;
+            of_shop::end(db, shop, &issue)?;
+        }
+    }
+    Ok(())
+}
+
 /// Deletes the webhooks of an issue that an operator is closing.
 pub(super) fn dismiss(
     db: &mut Db,

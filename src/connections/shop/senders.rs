@@ -47,6 +47,11 @@ pub(crate) fn accept(db: &mut Db, shop: &Shop, sender: &str) -> Result<(), DbErr
         .set(shops::accepted_senders.eq(senders))
         .execute(conn))?;
 
+    queue(db, shop, sender)
+}
+
+/// Queues the webhooks that were kept of a sender, in their order of arrival.
+pub(crate) fn queue(db: &mut Db, shop: &Shop, sender: &str) -> Result<(), DbError> {
     // The erasure of a customer empties their webhooks.
     let whole = kept(&shop.tenant_id, &shop.channel, sender).filter(events::body.ne(""));
     let queued = (

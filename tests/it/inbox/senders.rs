@@ -1,14 +1,13 @@
 //! Which sites' webhooks are applied if a shop has no API that could be asked instead.
 
 use insta::assert_snapshot;
-use order_service::issues::IssueResolution;
 use serde_json::json;
 use support::db_test;
 use support::woocommerce::{Capture, Woo, inbox, work};
 use support::world::{TENANT, World};
 
 use super::poll::{order, poll};
-use super::{close_all, codes, expire, has_only, resolve, text};
+use super::{close_all, codes, expire, has_only, text};
 
 const LIVE: &str = "https://shop.example/";
 const COPY: &str = "https://staging.shop.example/";
@@ -80,7 +79,7 @@ async fn the_webhooks_of_a_known_copy_are_discarded(world: World) {
 }
 
 #[db_test(either)]
-async fn only_a_new_url_replaces_the_accepted_sites(world: World) {
+async fn a_new_url_replaces_the_accepted_sites_and_applies_its_webhooks(world: World) {
     let shop = Woo::connect(&world);
     send_from(&world, &shop, COPY, 1, "pending").await;
 
@@ -89,7 +88,7 @@ async fn only_a_new_url_replaces_the_accepted_sites(world: World) {
     assert_eq!(world.count("orders"), 0);
 
     Woo::set_by_cli(&world, &["--url", LIVE], &[]);
-    resolve(&world, "TRUE", IssueResolution::Import);
+    assert_eq!(codes(&world).len(), 0);
     send_from(&world, &shop, COPY, 3, "processing").await;
     assert_eq!(world.count("orders WHERE external_order_id = '1002'"), 1);
     assert_eq!(world.count("orders"), 1);

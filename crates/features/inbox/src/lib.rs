@@ -272,6 +272,9 @@ pub fn save_shop(db: &mut Db, mut shop: Shop) -> Result<(), DbError> {
     db.repeat_in_batches(|db| {
         if !is_saved {
             shop::replace(db, &shop)?;
+            if let Some(connector) = connectors::shop(&shop.kind) {
+                issues::other_site::follow_address(db, &shop, connector)?;
+            }
             if was_removed {
                 shop::removal::restore_notifications(db, &shop)?;
             }

@@ -353,22 +353,23 @@ pub fn lease_out_of_turn(
     order: &OrderRow,
     length: Duration,
 ) -> Result<DueCheck, DbError> {
-    let (due_at, requested_at, failing_since, leased_until) = db.transaction(db::LOCK_WAIT, |db| {
-        let reference = slice::from_ref(&order.reference);
-        queue::make_due(db, tenant_id, reference, Priority::Routine)?;
+    let (due_at, requested_at, failing_since, leased_until) =
+        db.transaction(db::LOCK_WAIT, |db| {
+            let reference = slice::from_ref(&order.reference);
+            queue::make_due(db, tenant_id, reference, Priority::Routine)?;
 
-        let until = db.now()? + length;
-        let row = order_checks::table.find((tenant_id, &order.order_id));
-        Ok(on_db!(db, |conn| diesel::update(row)
-            .set(order_checks::leased_until.eq(until))
-            .returning((
-                order_checks::due_at,
-                order_checks::requested_at,
-                order_checks::failing_since,
-                order_checks::leased_until
-            ))
-            .get_result(conn))?)
-    })?;
+            let until = db.now()? + length;
+            let row = order_checks::table.find((tenant_id, &order.order_id));
+            Ok(on_db!(db, |conn| diesel::update(row)
+                .set(order_checks::leased_until.eq(until))
+                .returning((
+                    order_checks::due_at,
+                    order_checks::requested_at,
+                    order_checks::failing_since,
+                    order_checks::leased_until
+                ))
+                .get_result(conn))?)
+        })?;
 
     Ok(DueCheck {
         order_id: order.order_id.clone(),
