@@ -78,14 +78,6 @@ impl Trade<'_> {
             .expect(303);
     }
 
-    fn raise(&self, order_id: &str, issue: Issue) {
-        let config = relay_config(self.world.database(), &[]);
-        let db = &mut Db::open(&config.database).expect("the database opens");
-        let row = order::find(db, TENANT, &order_id.into()).expect("the database works");
-        let row = row.expect("the order exists");
-        of_erp::update(db, TENANT, &row, |issues| issues.raise(issue)).expect("the database works");
-    }
-
     /// The preview of closing every open issue.
     async fn preview(&self) -> String {
         let list = self.operator.page("/desk/issues").await;
@@ -170,11 +162,16 @@ async fn closing_sends_what_the_preview_says_for_every_issue_code(world: World) 
         trade.cancel_in_vain(order_id).await;
     }
     trade.relay.drain(&world).await;
+
+    let config = relay_config(world.database(), &[]);
+    let db = &mut Db::open(&config.database).expect("the database opens");
     for (order_id, code, _) in &orders {
         let mut issue = Issue::new(*code).subject("1");
         issue.params.amount = Some("5".to_owned());
         issue.params.currency = Some("EUR".to_owned());
-        trade.raise(order_id, issue);
+        let row = order::find(db, TENANT, &order_id.as_str().into()).expect("the database works");
+        let row = row.expect("the order exists");
+        of_erp::update(db, TENANT, &row, |issues| issues.raise(issue)).expect("the database works");
     }
 
     let tables = [
@@ -195,6 +192,7 @@ async fn closing_sends_what_the_preview_says_for_every_issue_code(world: World) 
     assert_eq!(trade.queued(), announced(&preview));
     assert!(trade.queued().is_empty(), "no goods are released in bulk");
 
+    assert!(preview.contains("would discard the waiting orders"));
     let closed = world.count("audit_log WHERE reason = 'Tidying up.'");
     assert_eq!(usize::try_from(closed), Ok(values(&preview, "issue").len()));
     assert!(preview.contains("5.00 EUR counts as a payment that you&#39;ve booked by hand."));

@@ -10,6 +10,7 @@ use model::money::Currency;
 use order_service::commands::retry_operation::RetryOperation;
 use order_service::commands::{Command, Forecast, if_unchanged};
 use order_service::id::{OperationId, OrderId};
+use order_service::issues::IssueCode;
 use order_service::problem::{Code, Problem};
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
@@ -388,6 +389,9 @@ fn of_stored_issue(
         }
         Action::Close if issue.is_being_retried() => {
             Some("It's being retried automatically. Closing the issue would discard it.")
+        }
+        Action::Close if issue.open.issue.code == IssueCode::WebhookFromOtherSite => {
+            Some("Closing this issue would discard the waiting orders. Decide in the issue list.")
         }
         Action::Close if issue.is_question() && issue.open.order_id.is_none() => {
             Some("This issue is a question. Answer it in the issue list.")
