@@ -103,6 +103,19 @@ CREATE TABLE connections (
     FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
 );
 
+CREATE TABLE corrections (
+    tenant_id    TEXT COLLATE "C" NOT NULL,
+    order_id     TEXT COLLATE "C" NOT NULL,
+    number       INTEGER NOT NULL,
+    kind         TEXT NOT NULL,
+    target       TEXT,
+    client_id    TEXT COLLATE "C" NOT NULL,
+    operation_id TEXT COLLATE "C" NOT NULL,
+    document     TEXT NOT NULL,
+    created_at   TIMESTAMP NOT NULL,
+    PRIMARY KEY (tenant_id, order_id, number)
+) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
+
 CREATE TABLE desk_sessions (
     token_hash TEXT COLLATE "C" NOT NULL,
     key_hash   TEXT COLLATE "C" NOT NULL,
@@ -292,12 +305,12 @@ CREATE TABLE orders (
     reduced_lines        TEXT,
     payment_status       TEXT,
     debt                 BIGINT NOT NULL DEFAULT 0,
-    booked_by_hand       TEXT,
-    reversals            TEXT,
     last_sequence        BIGINT NOT NULL DEFAULT 0,
     replaced_skus        TEXT,
     placed_at            TIMESTAMP,
     to_ship_since        TIMESTAMP,
+    has_manual_bookings  BOOLEAN NOT NULL DEFAULT false,
+    has_corrections      BOOLEAN NOT NULL DEFAULT false,
     is_completed_in_shop BOOLEAN NOT NULL DEFAULT false,
     PRIMARY KEY (tenant_id, order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
@@ -357,14 +370,16 @@ CREATE INDEX outbox_unconfirmed ON outbox (tenant_id, next_attempt_at)
     WHERE state = 'dead_letter' AND acknowledged_at IS NOT NULL;
 
 CREATE TABLE payments (
-    tenant_id    TEXT COLLATE "C" NOT NULL,
-    payment_id   TEXT COLLATE "C" NOT NULL,
-    order_id     TEXT COLLATE "C" NOT NULL,
-    client_id    TEXT COLLATE "C" NOT NULL,
-    operation_id TEXT COLLATE "C" NOT NULL,
-    reference    TEXT COLLATE "C",
-    document     TEXT NOT NULL,
-    created_at   TIMESTAMP NOT NULL,
+    tenant_id      TEXT COLLATE "C" NOT NULL,
+    payment_id     TEXT COLLATE "C" NOT NULL,
+    order_id       TEXT COLLATE "C" NOT NULL,
+    client_id      TEXT COLLATE "C" NOT NULL,
+    operation_id   TEXT COLLATE "C" NOT NULL,
+    reference      TEXT COLLATE "C",
+    document       TEXT NOT NULL,
+    created_at     TIMESTAMP NOT NULL,
+    booked_by_hand BOOLEAN NOT NULL DEFAULT false,
+    split          TEXT,
     PRIMARY KEY (tenant_id, payment_id),
     FOREIGN KEY (tenant_id, order_id) REFERENCES orders(tenant_id, order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
@@ -409,6 +424,7 @@ CREATE TABLE refunds (
     created_at         TIMESTAMP NOT NULL,
     split              TEXT,
     withdrawn_at       TIMESTAMP,
+    booked_by_hand     BOOLEAN NOT NULL DEFAULT false,
     PRIMARY KEY (tenant_id, refund_id),
     FOREIGN KEY (tenant_id, order_id) REFERENCES orders(tenant_id, order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);

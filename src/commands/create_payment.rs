@@ -16,7 +16,7 @@ use crate::db::DbError;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::orders::rows::order::booked_by_hand::ManualKind;
+use crate::orders::rows::manual_booking::{self, ManualKind};
 use crate::orders::rows::order::{OrderRow, read};
 use crate::orders::rows::payment::{self, Payment, PaymentRow};
 use crate::orders::unrecorded_money::MoneyKind;
@@ -160,8 +160,11 @@ impl NewPayment {
             return Ok(true);
         }
 
-        let bookings = order.manual_bookings()?;
-        if bookings.iter().any(|one| one.kind == ManualKind::Payment) {
+        let bookings = manual_booking::of_order(tx.db, &tx.request.tenant_id, order)?;
+        if bookings
+            .iter()
+            .any(|one| one.booking.kind == ManualKind::Payment)
+        {
             return Ok(true);
         }
 

@@ -15,6 +15,7 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::orders::erase;
+use crate::orders::rows::Author;
 use crate::orders::rows::order::{self, OrderRow, Status};
 use crate::outbox::{self, cause};
 use crate::problem::{Code, Problem};
@@ -126,6 +127,16 @@ pub trait Command: Sized + Send + 'static {
     /// A command that wraps another one, as those of the inbox and the desk do, doesn't inherit this.
     fn on_rejection(_tx: &mut Tx<'_>, _problem: &Problem) -> Result<(), DbError> {
         Ok(())
+    }
+}
+
+/// Who records the money of this command.
+fn author<'a>(tx: &Tx<'a>) -> Author<'a> {
+    Author {
+        tenant_id: &tx.request.tenant_id,
+        client_id: &tx.request.client_id,
+        operation_id: &tx.request.operation_id,
+        now: tx.now,
     }
 }
 

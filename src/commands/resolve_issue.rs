@@ -5,7 +5,7 @@ use model::body::{Body, Text, Violations, code};
 use model::json::Json;
 
 use super::reverse_payment::take_back;
-use super::{Command, Method, Spec, audit_order, cause, lock_order, record_decision};
+use super::{Command, Method, Spec, audit_order, author, cause, lock_order, record_decision};
 use crate::access::api_key::Scope;
 use crate::access::audit_log::{self, Entry};
 use crate::connections::connectors;
@@ -17,9 +17,9 @@ use crate::idempotency::tx::Tx;
 use crate::issues::{
     self, Answer, Issue, IssueCode, IssueResolution, StoredIssue, dead_letters, of_erp,
 };
-use crate::orders::rows::order::{self, Change, OrderRow, save_state};
-use crate::orders::rows::{order_check, refund};
-use crate::orders::{Update, decision, erase, questions, review, stored_ledger};
+use crate::orders::rows::order::{self, Change, OrderRow};
+use crate::orders::rows::order_check;
+use crate::orders::{Update, booked_by_hand, decision, erase, questions, review, stored_ledger};
 use crate::problem::{Code, Links, Problem};
 
 /// The name of the issue's id, in the path and in the response.
@@ -127,7 +127,7 @@ impl Command for ResolveIssue {
 
         match resolution {
             IssueResolution::Answer(answer) => self.answer(tx, &open, order, answer),
-            _ => self.decide(tx, open, order, resolution),
+            _ => self.decide(tx, &open, order, resolution),
         }
     }
 }
@@ -216,20 +216,18 @@ impl ResolveIssue {
     fn decide(
         self,
         tx: &mut Tx<'_>,
-        mut open: StoredIssue,
+        open: &StoredIssue,
         order: Option<OrderRow>,
         resolution: IssueResolution,
     ) -> Result<CommandOutput, CommandError> {
-        // Closing the issue of a refund books that refund by hand, with these lines.
-        let refunded_lines = &mut open.issue.params.lines;
-        if let Some(order) = &order
-            && !refunded_lines.is_empty()
-        {
-            let ledger = stored_ledger::load(tx.db, &tx.request.tenant_id, order)?;
-            stored_ledger::note_returned_pieces(refunded_lines, &ledger);
-        }
+        apply(tx, open, resolution)?;
 
-        apply(tx, &open, resolution)?;
+        // An order that was never imported has no balance in which the money could count.
+        if let Some(order) = &order
+            && resolution == IssueResolution::Close
+        {
+            booked_by_hand::on_closed(tx.db, author(tx), order, &open.issue, open.since)?;
+        }
 
         let (state, decision) = match resolution {
             IssueResolution::Retry => ("waiting", "retry"),
@@ -322,7 +320,10 @@ impl ResolveIssue {
 
         let has_message = match update {
             Some(update) if answer == Answer::OnlyOnce => take_back(tx, &order, &update)?,
-            Some(update) => update.apply(tx.db, cause(tx))?,
+            Some(update) => {
+                update.store_correction(tx.db, author(tx))?;
+                update.apply(tx.db, cause(tx))?
+            }
             None => {
                 review(tx.db, tenant_id, &order)?;
                 false
@@ -374,8 +375,8 @@ fn not_applicable(detail: &str) -> Problem {
     Problem::new(Code::ResolutionNotApplicable, detail)
 }
 
-/// Brings the order in line with an issue that was just closed: its sums include the money that is
-/// now booked by hand, and stopped goods may ship. Returns whether a message was queued.
+/// Brings the order in line with an issue that was just closed: its other issues follow the money
+/// that is now booked by hand, and stopped goods may ship. Returns whether a message was queued.
 fn follow_decision(
     tx: &mut Tx<'_>,
     order: &OrderRow,
@@ -387,19 +388,6 @@ fn follow_decision(
     if let Some(event) = decision::chosen_by_closing(closed, &ledger) {
         let update = Update::of_ledger(tx.db, tenant_id, order, ledger, event)?;
         return Ok(update.apply(tx.db, cause(tx))?);
-    }
-
-    let balance = ledger.balance();
-    let is_paid_ahead = !ledger.paid_ahead().is_zero();
-    if is_paid_ahead || order.paid_and_refunded()? != (balance.paid, balance.refunded) {
-        save_state(tx.db, tenant_id, order, &ledger, tx.now)?;
-
-        // The payment can show that a refund which counted as waived did move money.
-        for stored in refund::of_order(tx.db, tenant_id, &order.order_id)? {
-            if let Some(entry) = ledger.refund(&stored.refund_id) {
-                refund::save_split(tx.db, &stored, &entry.split)?;
-            }
-        }
     }
 
     let erp = connectors::capabilities(tx.db, tenant_id)?;

@@ -6,7 +6,7 @@ use model::body::Body;
 use model::refund::ReturnedVia;
 
 use super::create_refund::refund_path;
-use super::{Command, Method, Spec, audit_order, cause, check_message_limit, lock_order};
+use super::{Command, Method, Spec, audit_order, author, cause, check_message_limit, lock_order};
 use crate::access::api_key::Scope;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -87,6 +87,7 @@ impl Command for ReturnRefund {
         let event = LedgerEvent::RefundReturned(self.refund_id.clone(), self.via);
         let update = Update::of_ledger(tx.db, tenant_id, &order, ledger, event)?;
         check_message_limit(tx, &order)?;
+        update.store_correction(tx.db, author(tx))?;
         let has_message = update.apply(tx.db, cause(tx))?;
 
         Ok(CommandOutput {

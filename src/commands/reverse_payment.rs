@@ -9,7 +9,7 @@ use rust_decimal::Decimal;
 
 use super::create_payment::payment_path;
 use super::duplicate::Duplicate;
-use super::{Command, Method, Spec, cause, contradictions, lock_order, rejected_money};
+use super::{Command, Method, Spec, author, cause, contradictions, lock_order, rejected_money};
 use crate::access::api_key::Scope;
 use crate::db::DbError;
 use crate::id::OrderId;
@@ -17,7 +17,6 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::issues::of_erp;
-use crate::orders::rows::order::reversals::{self, StoredReversal};
 use crate::orders::rows::order::{OrderRow, order_path};
 use crate::orders::rows::order_check::{self, Verdict};
 use crate::orders::rows::payment;
@@ -110,7 +109,7 @@ pub(super) fn reverse(
         return Err(Problem::about_order(Code::ReversalTooHigh, detail, &order.order_id).into());
     }
 
-    store(tx, order, update.event())?;
+    update.store_correction(tx.db, author(tx))?;
     Ok(update.apply(tx.db, cause(tx))?)
 }
 
@@ -136,7 +135,7 @@ pub(super) fn withdraw(tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, Comman
     let check = order_check::of_order(tx.db, tenant_id, &order.order_id)?;
     let in_erp = check.comparison.and_then(|last| last.erp_net_paid);
     if check.verdict != Verdict::NotChecked && in_erp == Some(Decimal::ZERO) {
-        store(tx, order, update.event())?;
+        update.store_correction(tx.db, author(tx))?;
         return Ok(update.apply(tx.db, cause(tx))?);
     }
 
@@ -153,7 +152,7 @@ pub(super) fn take_back(
     let tenant_id = &tx.request.tenant_id;
     let (payment, _) = reversal_in(update.event())?;
 
-    store(tx, order, update.event())?;
+    update.store_correction(tx.db, author(tx))?;
     let has_message = update.apply(tx.db, cause(tx))?;
 
     let erp_keeps_payment = tx.has_erp
@@ -165,23 +164,6 @@ pub(super) fn take_back(
     }
 
     Ok(has_message)
-}
-
-/// Adds the reversal of an event to the row of a locked order.
-fn store(tx: &mut Tx<'_>, order: &OrderRow, event: &LedgerEvent) -> Result<(), DbError> {
-    let (payment, reversal) = reversal_in(event)?;
-
-    let request = tx.request;
-    let stored = StoredReversal {
-        payment_id: payment.id.clone(),
-        client_id: request.client_id.clone(),
-        operation_id: request.operation_id.clone(),
-        document: reversal.to_json().to_string(),
-        created_at: tx.now,
-        is_withdrawal: matches!(event, LedgerEvent::PaymentWithdrawn(..)),
-    };
-
-    reversals::add(tx.db, &request.tenant_id, order, stored)
 }
 
 fn reversal_in(event: &LedgerEvent) -> Result<(&ReversedPayment, &Reversal), DbError> {

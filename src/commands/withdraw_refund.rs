@@ -127,7 +127,7 @@ fn withdraw(tx: &mut Tx<'_>, order: &OrderRow, row: &RefundRow) -> Result<bool, 
     let event = LedgerEvent::RefundDeleted(row.refund_id.clone());
     let update = Update::new(tx.db, tenant_id, order, event)?;
 
-    refund::withdraw(tx.db, row, tx.now)?;
+    refund::withdraw(tx.db, &row.tenant_id, &row.refund_id, tx.now)?;
     let erp_never_got_it = lifecycle::withdraw_unsent_refund(tx, row)?
         || lifecycle::was_never_exported(tx.db, tenant_id, order)?;
 

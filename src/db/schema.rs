@@ -121,8 +121,8 @@ diesel::table! {
         reduced_lines -> Nullable<Text>,
         payment_status -> Nullable<Text>,
         debt -> BigInt,
-        booked_by_hand -> Nullable<Text>,
-        reversals -> Nullable<Text>,
+        has_manual_bookings -> Bool,
+        has_corrections -> Bool,
     }
 }
 
@@ -387,6 +387,8 @@ diesel::table! {
         reference -> Nullable<Text>,
         document -> Text,
         created_at -> Timestamp,
+        booked_by_hand -> Bool,
+        split -> Nullable<Text>,
     }
 }
 
@@ -402,6 +404,21 @@ diesel::table! {
         created_at -> Timestamp,
         split -> Nullable<Text>,
         withdrawn_at -> Nullable<Timestamp>,
+        booked_by_hand -> Bool,
+    }
+}
+
+diesel::table! {
+    corrections (tenant_id, order_id, number) {
+        tenant_id -> Text,
+        order_id -> Text,
+        number -> Integer,
+        kind -> Text,
+        target -> Nullable<Text>,
+        client_id -> Text,
+        operation_id -> Text,
+        document -> Text,
+        created_at -> Timestamp,
     }
 }
 

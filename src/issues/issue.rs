@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 use super::{Choice, IssueCode, NextStep, OrderForm};
 use crate::db::Timestamp;
-use crate::orders::rows::order::booked_by_hand::ManualLine;
+use crate::orders::rows::manual_booking::ManualLine;
 
 /// The most characters of one parameter. Parameters quote other systems, so they need a limit.
 const MAX_CHARACTERS: usize = 1_000;
@@ -50,6 +50,9 @@ pub struct Params {
     /// When a payment was made.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub paid_at: Option<Timestamp>,
+    /// When a refund was made.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refunded_at: Option<Timestamp>,
     /// Whether a refund was made before the payment, and so moved no money.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub before_payment: bool,

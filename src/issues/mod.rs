@@ -47,7 +47,7 @@ pub use order_form::OrderForm;
 pub use question::Answer;
 pub(crate) use rechecks::recheck_if;
 pub use rechecks::{changed_orders, recheck};
-pub use resolution::{IssueResolution, acceptance, booked_by_closing, resolve};
+pub use resolution::{IssueResolution, acceptance, resolve};
 pub(crate) use stored::exists_for;
 pub use stored::{IssueState, delete_expired, keep_forever, of_order, orders_with};
 pub(crate) use text::SALES_ORDER;

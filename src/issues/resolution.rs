@@ -14,7 +14,6 @@ use crate::db::schema::issues;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::on_db;
-use crate::orders::rows::order::booked_by_hand::{self, ManualBooking, ManualKind};
 use crate::orders::rows::order::{self, OrderRow};
 use crate::orders::rows::order_check;
 
@@ -62,6 +61,7 @@ impl StoredIssue {
 
 /// Applies an operator's decision to one issue, inside the caller's transaction. The order must have
 /// been locked before the issue was read. A closed issue is remembered for at least `retention`.
+/// The caller records any money that is booked by hand with it.
 ///
 /// Returns `false` if the issue is not open any more, or [objects](StoredIssue::objection_to).
 pub fn resolve(
@@ -146,18 +146,13 @@ fn close(
     Ok(updated > 0)
 }
 
-/// Stores the money that is booked by hand with a closed issue, and lets the inbox go on with what
-/// has waited for that issue.
+/// Lets the inbox go on with what has waited for a closed issue.
 fn follow_closing(
     db: &mut Db,
     key: &OrderKey,
     closed: &Issue,
     forget_at: Timestamp,
 ) -> Result<(), DbError> {
-    if let Some(booking) = booked_by_closing(closed) {
-        booked_by_hand::add(db, key, booking)?;
-    }
-
     // The order's snapshot is kept while an issue is open. After the last one, it may expire.
     let still_open = open_rows_of_order(db, key)?;
     if still_open.is_empty() {
@@ -187,36 +182,6 @@ fn follow_closing(
         evaluate_again(db, key, Source::Fetch)?;
     }
     Ok(())
-}
-
-/// What an operator says to have booked in the ERP by closing this issue. `None` for an issue that
-/// leaves no payment or refund to the operator.
-#[must_use]
-pub fn booked_by_closing(issue: &Issue) -> Option<ManualBooking> {
-    let Issue { code, params, .. } = issue;
-
-    let kind = if code.is_unrecorded_payment() {
-        ManualKind::Payment
-    } else if code.is_unrecorded_refund() && params.before_payment {
-        ManualKind::RefundBeforePayment
-    } else if code.is_unrecorded_refund() {
-        ManualKind::Refund
-    } else if *code == IssueCode::RefundDeleted {
-        ManualKind::RefundDeletion
-    } else {
-        return None;
-    };
-
-    Some(ManualBooking {
-        kind,
-        subject: issue.subject.clone(),
-        amount: params.amount.clone(),
-        currency: params.currency.clone(),
-        paid_at: params.paid_at,
-        lines: params.lines.clone(),
-        return_confirmed: params.return_confirmed,
-        unreturned: None,
-    })
 }
 
 /// Drops all parameters except the amount, which says what the operator has decided about.

@@ -1,11 +1,11 @@
-//! Completes the orders that a migration has left without their sums, payment status, dates or
+//! Completes the orders that a migration has left without their splits, payment status, dates or
 //! search terms. SQL cannot do it, because the ledger decides the first three.
 
 use diesel::prelude::*;
 
 use super::rows::order::{self, Fulfilment, OrderRow, dates, debts, names};
 use super::rows::{payment, shipment};
-use super::stored_ledger;
+use super::{legacy, stored_ledger};
 use crate::access::api_key;
 use crate::db::schema::orders;
 use crate::db::{Db, DbError};
@@ -18,12 +18,22 @@ const COMPLETE_ORDERS: &str = "20270111000001";
 /// The version of the migration `order_dates`.
 const ORDER_DATES: &str = "20270114000700";
 
+/// The version of the migration `money_rows`.
+const MONEY_ROWS: &str = "20270118000101";
+
 /// How many orders are in memory at a time.
 const BATCH_SIZE: i64 = 100;
 
 /// Completes the orders of all tenants, as far as the migrations just `applied` need that.
 pub fn after_migrations(db: &mut Db, applied: &[String]) -> Result<(), DbError> {
     let is_applied = |wanted: &str| applied.iter().any(|version| version == wanted);
+
+    // This comes first, because no ledger can be loaded before it.
+    if is_applied(MONEY_ROWS) {
+        for tenant_id in api_key::tenants(db)? {
+            legacy::money::convert(db, &tenant_id, is_applied(ORDER_DATES))?;
+        }
+    }
 
     if is_applied(COMPLETE_ORDERS) {
         for tenant_id in api_key::tenants(db)? {
@@ -37,7 +47,6 @@ pub fn after_migrations(db: &mut Db, applied: &[String]) -> Result<(), DbError> 
 
     if is_applied(ORDER_DATES) {
         for tenant_id in api_key::tenants(db)? {
-            add_money_booked_by_hand(db, &tenant_id)?;
             for_each_order(db, &tenant_id, add_dates_and_words)?;
         }
     }
@@ -90,28 +99,6 @@ fn complete_order(db: &mut Db, tenant_id: &TenantId, row: &OrderRow) -> Result<(
         .chain(row.erp_reference.clone());
 
     names::add(db, tenant_id, terms.map(|term| (&row.order_id, term)))
-}
-
-/// Stores the ledger's sums of payments and refunds. The rows of 0.2.0 omit what was booked by hand.
-fn add_money_booked_by_hand(db: &mut Db, tenant_id: &TenantId) -> Result<(), DbError> {
-    let ids: Vec<OrderId> = on_db!(&mut *db, |conn| orders::table
-        .filter(orders::tenant_id.eq(tenant_id))
-        .filter(orders::booked_by_hand.is_not_null())
-        .select(orders::order_id)
-        .load(conn))?;
-
-    for order_id in &ids {
-        let Some(ledger) = stored_ledger::find(db, tenant_id, order_id)? else {
-            continue;
-        };
-        let sums = (
-            orders::paid_amount.eq(ledger.paid().normalize().to_string()),
-            orders::refunded_amount.eq(ledger.balance().refunded.normalize().to_string()),
-        );
-        let row = orders::table.find((tenant_id, order_id));
-        on_db!(&mut *db, |conn| diesel::update(row).set(sums).execute(conn))?;
-    }
-    Ok(())
 }
 
 /// Stores an order's dates, and replaces the search terms of its names. An erased order has no

@@ -11,6 +11,7 @@ use model::email;
 use model::order::{Address, Discount, Order, OrderLine, OrderPayment};
 use model::payment::Reversal;
 
+use super::rows::correction;
 use super::rows::order::{self, Identity, OrderRow};
 use super::rows::refund::{self, Refund};
 use super::rows::shipment::{self, Shipment};
@@ -419,7 +420,12 @@ fn erase_shipments_and_refunds(
         refund::replace(db, &row, &refund.anonymized())?;
     }
 
-    order::reversals::replace_each(db, tenant_id, order, Reversal::anonymized)
+    for row in correction::of_order(db, tenant_id, order)? {
+        if let Some(entry) = row.reversal()? {
+            correction::replace(db, &row, &entry.reversal.anonymized())?;
+        }
+    }
+    Ok(())
 }
 
 /// The order without personal data. Every field is listed, so that a new one does not compile until

@@ -9,6 +9,7 @@ use std::collections::HashSet;
 use diesel::prelude::*;
 use ledger::ReversalEntry;
 
+use super::rows::correction;
 use super::rows::order::{self, OrderRow};
 use super::rows::payment::{Payment, PaymentRow};
 use super::rows::refund::{self, Refund};
@@ -135,7 +136,7 @@ pub fn of_order(
         let decisions = audit_log::about(db, tenant_id, &targets)?;
 
         let mut events = payments(db, tenant_id, order_id)?;
-        events.extend(reversals(&order)?);
+        events.extend(reversals(db, tenant_id, &order)?);
         events.extend(refunds(db, tenant_id, order_id)?);
         events.extend(shipments(db, tenant_id, order_id)?);
         events.extend(mails(db, tenant_id, &operation_ids)?);
@@ -231,6 +232,7 @@ fn payments(
     let newest_first: Vec<PaymentRow> = on_db!(db, |conn| payments::table
         .filter(payments::tenant_id.eq(tenant_id))
         .filter(payments::order_id.eq(order_id))
+        .filter(payments::booked_by_hand.eq(false))
         .order(payments::payment_id.desc())
         .limit(MAX_EVENTS)
         .select(PaymentRow::as_select())
@@ -273,10 +275,16 @@ fn refunds(
 }
 
 /// All reversals of the order's payments.
-fn reversals(order: &OrderRow) -> Result<Vec<HistoryEvent>, DbError> {
+fn reversals(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+) -> Result<Vec<HistoryEvent>, DbError> {
     let mut events = Vec::new();
-    for stored in order.stored_reversals()? {
-        let entry = stored.entry()?;
+    for stored in correction::of_order(db, tenant_id, order)? {
+        let Some(entry) = stored.reversal()? else {
+            continue;
+        };
         events.push(HistoryEvent {
             at: stored.created_at,
             operation_id: stored.operation_id,
@@ -284,7 +292,7 @@ fn reversals(order: &OrderRow) -> Result<Vec<HistoryEvent>, DbError> {
                 client_id: stored.client_id,
                 entry,
                 currency: order.currency.clone(),
-                is_withdrawal: stored.is_withdrawal,
+                is_withdrawal: stored.kind == correction::CorrectionKind::Withdrawal,
             },
         });
     }

@@ -1,6 +1,8 @@
 //! Reads the issues that earlier versions stored for an order. Each function says which format it
 //! reads.
 
+pub(super) mod money;
+
 use super::decision::{UNCONFIRMED, closed_issues};
 use super::rows::order::OrderRow;
 use crate::db::{Db, DbError};

@@ -6,6 +6,7 @@
 //! The feature `books` compares an order with its sale in the ERP, and [`verdicts`] reads the results.
 
 pub mod backfill;
+pub mod booked_by_hand;
 pub mod decision;
 pub mod duplicate_payment;
 pub mod erase;

@@ -1,27 +1,24 @@
-//! Loads an order's [`Ledger`] from its rows.
+//! Loads an order's [`Ledger`] from its rows, and stores how its money is split.
 
 use std::collections::BTreeSet;
 
 use diesel::prelude::*;
 use diesel::sql_types::{Integer, Text};
-use ledger::{
-    BookedByHand, Fulfilment, Ledger, RefundBooking, RefundEntry, ReversedPayment, StoredLedger,
-};
+use ledger::{Fulfilment, Ledger, RefundEntry, ReversedPayment, StoredLedger};
+use model::body::Body;
 use model::money::exact;
 use model::order::{Order, OrderLine};
-use model::refund::RefundedLine;
-use model::shipment::ShippedLine;
 use rust_decimal::Decimal;
 
-use super::rows::order::booked_by_hand::{ManualBooking, ManualKind, ManualLine};
+use super::rows::correction::{self, CorrectionKind};
+use super::rows::manual_booking::{self, ManualBooking, ManualKind, ManualRow};
 use super::rows::order::{self, FIRST_VERSION, OrderRow};
 use super::rows::payment::Payment;
-use super::rows::refund::{self, Refund, RefundRow};
+use super::rows::refund;
 use super::rows::shipment::Shipment;
 use crate::db::schema::{order_lines, shipments};
 use crate::db::{Db, DbError};
 use crate::id::{OrderId, TenantId};
-use crate::issues::Issue;
 use crate::on_db;
 
 pub use super::rows::payment::standing_payments;
@@ -136,8 +133,7 @@ pub(crate) fn load_if_changed(
     }
 }
 
-/// Builds a ledger from an order's row, content and shipments. It loads the refunds, and adds the
-/// money that was booked by hand.
+/// Builds a ledger from an order's row, content and shipments. It loads the rows of its money.
 fn rebuild(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -146,32 +142,35 @@ fn rebuild(
     shipments: Vec<Shipment>,
 ) -> Result<Ledger, DbError> {
     let (paid, refunded) = row.paid_and_refunded()?;
-    let manual_bookings = row.manual_bookings()?;
+    let by_hand = manual_booking::of_order(db, tenant_id, row)?;
+    let paid_by_hand = counted_payment(&by_hand).and_then(|stored| stored.split.as_deref());
 
     // Most orders have no refunds, and the sum in the row saves them a query.
     let refunds = if refunded.is_zero() {
-        LoadedRefunds::default()
+        Vec::new()
     } else {
-        load_refunds(db, tenant_id, row, &manual_bookings)?
+        load_refunds(db, tenant_id, row, &by_hand)?
     };
 
     let mut reversals = Vec::new();
     let mut withdrawn_payments = Vec::new();
-    for stored in row.stored_reversals()? {
-        if stored.is_withdrawal {
-            withdrawn_payments.push(stored.entry()?);
-        } else {
-            reversals.push(stored.entry()?);
+    for stored in correction::of_order(db, tenant_id, row)? {
+        match stored.kind {
+            CorrectionKind::Reversal => reversals.extend(stored.reversal()?),
+            CorrectionKind::Withdrawal => withdrawn_payments.extend(stored.reversal()?),
+            // The refund's own row has the latest answer.
+            CorrectionKind::Return => {}
         }
     }
 
-    let mut ledger = Ledger::from_stored(StoredLedger {
+    Ok(Ledger::from_stored(StoredLedger {
         order,
         state: row.state(),
         paid,
+        paid_by_hand: paid_by_hand.map(order::read).transpose()?,
         reversals,
         withdrawn_payments,
-        refunds: refunds.with_split,
+        refunds,
         reduced_lines: read_reduced_lines(row)?,
         shipments,
         returns: row.returned.as_deref().map(order::read).transpose()?,
@@ -180,11 +179,7 @@ fn rebuild(
         on_hold: row.on_hold,
         accepted_unpaid: row.accepted_unpaid.as_deref().and_then(exact),
         was_paid_in_full: row.was_paid_in_full,
-    });
-    ledger.add_refunds_without_split(refunds.without_split);
-    count_booked_by_hand(&mut ledger, &manual_bookings);
-
-    Ok(ledger)
+    }))
 }
 
 /// The ids of the lines that edits have reduced after the payment. The row has them as a JSON
@@ -202,59 +197,97 @@ fn read_reduced_lines(row: &OrderRow) -> Result<BTreeSet<String>, DbError> {
     })
 }
 
-/// An order's stored refunds.
-#[derive(Default)]
-struct LoadedRefunds {
-    /// The refunds whose split into credit, repayment and waived money is stored.
-    with_split: Vec<RefundEntry>,
-    /// The refunds whose row has no split, each with its id. The ledger splits them.
-    without_split: Vec<(Option<String>, Refund)>,
+/// The row of the payment that was booked by hand, if that counts in the balance.
+fn counted_payment(by_hand: &[ManualRow]) -> Option<&ManualRow> {
+    let mut rows = by_hand.iter();
+    rows.find(|row| row.booking.kind == ManualKind::Payment && row.split.is_some())
 }
 
-/// Loads the order's refunds, except those that were deleted by hand.
+/// The rows of the refunds that were booked by hand and count in the balance.
+fn counted_refunds(by_hand: &[ManualRow]) -> impl Iterator<Item = &ManualRow> {
+    by_hand.iter().filter(|row| {
+        row.booking.kind != ManualKind::Payment && row.split.is_some() && !row.booking.is_withdrawn
+    })
+}
+
+/// Loads the refunds that are not withdrawn, oldest first, whoever has booked them.
 fn load_refunds(
     db: &mut Db,
     tenant_id: &TenantId,
     row: &OrderRow,
-    manual_bookings: &[ManualBooking],
-) -> Result<LoadedRefunds, DbError> {
-    let mut refunds = LoadedRefunds::default();
+    by_hand: &[ManualRow],
+) -> Result<Vec<RefundEntry>, DbError> {
+    let read_split = |split: Option<&str>| order::read(split.unwrap_or_default());
+    let mut dated = Vec::new();
 
     for stored in refund::of_order(db, tenant_id, &row.order_id)? {
-        if was_deleted_by_hand(&stored, row, manual_bookings) {
-            continue;
-        }
+        let entry = RefundEntry {
+            id: Some(stored.refund_id),
+            refund: order::read(&stored.document)?,
+            split: read_split(stored.split.as_deref())?,
+            booking: None,
+        };
+        dated.push((stored.created_at, entry));
+    }
 
-        let id = Some(stored.refund_id);
-        let refund = order::read(&stored.document)?;
-        match &stored.split {
-            Some(split) => {
-                let split = order::read(split)?;
-                refunds.with_split.push(RefundEntry {
-                    id,
-                    refund,
-                    split,
-                    booking: None,
-                });
-            }
-            None => refunds.without_split.push((id, refund)),
+    for stored in counted_refunds(by_hand) {
+        if let Some((refund, booking)) = stored.booking.as_refund(&row.currency) {
+            let entry = RefundEntry {
+                id: None,
+                refund,
+                split: read_split(stored.split.as_deref())?,
+                booking: Some(booking),
+            };
+            dated.push((stored.created_at, entry));
         }
     }
 
-    Ok(refunds)
+    dated.sort_by_key(|(created_at, _)| *created_at);
+    Ok(dated.into_iter().map(|(_, entry)| entry).collect())
 }
 
-/// Whether the shop has deleted this refund, and staff have undone it in the ERP.
-fn was_deleted_by_hand(refund: &RefundRow, order: &OrderRow, bookings: &[ManualBooking]) -> bool {
-    let Some(external_refund_id) = &refund.external_refund_id else {
-        return false;
-    };
+/// Stores what a step from `before` to `after` has changed in the money that a locked order already
+/// had. Reducing the order turns a credit into a repayment, and an answer says how a refund's money
+/// went back.
+pub(super) fn save_splits(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    row: &OrderRow,
+    before: &Ledger,
+    after: &Ledger,
+) -> Result<(), DbError> {
+    if before.paid_by_hand() == after.paid_by_hand()
+        && after.refunds().starts_with(before.refunds())
+    {
+        return Ok(());
+    }
 
-    let external_order_id = order.external_order_id.as_deref().unwrap_or_default();
-    let deletion = Issue::refund_deleted(&order.channel, external_order_id, external_refund_id);
-    bookings
-        .iter()
-        .any(|booking| booking.subject == deletion.subject)
+    for stored in refund::of_order(db, tenant_id, &row.order_id)? {
+        if let Some(entry) = after.refund(&stored.refund_id) {
+            refund::save_split(db, &stored, &entry.split)?;
+
+            let old = before.refund(&stored.refund_id);
+            if old.is_some_and(|old| old.refund != entry.refund) {
+                refund::replace(db, &stored, &entry.refund)?;
+            }
+        }
+    }
+
+    let by_hand = manual_booking::of_order(db, tenant_id, row)?;
+    if let Some((stored, payment)) = counted_payment(&by_hand).zip(after.paid_by_hand()) {
+        manual_booking::save(db, tenant_id, stored, &stored.booking, &payment.to_json())?;
+    }
+
+    let entries = after.refunds().iter();
+    let entries = entries.filter_map(|entry| Some((entry.booking.as_ref()?, &entry.split)));
+    for (stored, (known, split)) in counted_refunds(&by_hand).zip(entries) {
+        let booking = ManualBooking {
+            unreturned: (!known.unreturned.is_zero()).then(|| known.unreturned.to_string()),
+            ..stored.booking.clone()
+        };
+        manual_booking::save(db, tenant_id, stored, &booking, &split.to_json())?;
+    }
+    Ok(())
 }
 
 /// The payments that make up what a ledger counts as paid, oldest first. One that was booked by
@@ -285,143 +318,4 @@ pub fn payments(
     }
 
     Ok(payments)
-}
-
-/// Adds to the ledger the payment and the refunds that were booked by hand, except the refunds that
-/// staff have reversed since.
-pub fn count_booked_by_hand(ledger: &mut Ledger, bookings: &[ManualBooking]) {
-    let currency = &ledger.order().currency;
-    let money: Vec<BookedByHand> = bookings
-        .iter()
-        .filter(|booking| {
-            booking.kind == ManualKind::Payment || booking.is_standing_refund(bookings)
-        })
-        .filter_map(|booking| money_of(booking, currency))
-        .collect();
-
-    ledger.add_booked_by_hand(money);
-}
-
-/// Notes in the lines of a refund that is about to be booked by hand which of their pieces have come
-/// back. The refund is counted anew at each load, and must not take a later return for its own.
-pub fn note_returned_pieces(lines: &mut [ManualLine], ledger: &Ledger) {
-    for line in lines {
-        let ordered = ledger.order().line(&line.line_id);
-        let outstanding = ordered.map(|ordered| ledger.goods_of(ordered).outstanding_return());
-
-        let returned = exact(&line.qty).min(outstanding).unwrap_or_default();
-        line.returned = Some(returned.normalize().to_string());
-    }
-}
-
-/// Notes in `bookings` how much of each refund the ledger counts as unreturned, so that the next load
-/// counts the same.
-pub fn note_unreturned_money(bookings: &mut [ManualBooking], ledger: &Ledger) {
-    let refunds = ledger.refunds().iter();
-    for refund in refunds.filter_map(|entry| entry.booking.as_ref()) {
-        let amount = refund.unreturned.normalize();
-        for stored in bookings
-            .iter_mut()
-            .filter(|one| one.subject == refund.subject)
-        {
-            stored.unreturned = (!amount.is_zero()).then(|| amount.to_string());
-        }
-    }
-}
-
-/// What a booking adds to the balance. `None` if it has no amount in the order's `currency`.
-fn money_of(booking: &ManualBooking, currency: &str) -> Option<BookedByHand> {
-    if booking.currency.as_deref() != Some(currency) {
-        return None;
-    }
-
-    let amount = exact(booking.amount.as_deref()?)?;
-    let paid_at = booking.paid_at;
-
-    match booking.kind {
-        ManualKind::Payment => Some(BookedByHand::Payment { amount, paid_at }),
-        ManualKind::Refund | ManualKind::RefundBeforePayment => Some(BookedByHand::Refund {
-            amount,
-            items: booking.lines.iter().filter_map(refunded_line).collect(),
-            returns: booking.lines.iter().map(returned_line).collect(),
-            is_before_payment: booking.kind == ManualKind::RefundBeforePayment,
-            booking: RefundBooking {
-                subject: booking.subject.clone(),
-                is_return_confirmed: booking.return_confirmed,
-                unreturned: booking
-                    .unreturned
-                    .as_deref()
-                    .and_then(exact)
-                    .unwrap_or_default(),
-            },
-        }),
-        // A deleted refund is left out when the refunds are loaded.
-        ManualKind::RefundDeletion => None,
-    }
-}
-
-fn refunded_line(line: &ManualLine) -> Option<RefundedLine> {
-    Some(RefundedLine {
-        line_id: line.line_id.clone(),
-        qty: exact(&line.qty)?,
-        amount: Some(exact(&line.amount)?),
-    })
-}
-
-fn returned_line(line: &ManualLine) -> Option<ShippedLine> {
-    Some(ShippedLine {
-        line_id: line.line_id.clone(),
-        qty: exact(line.returned.as_deref()?)?,
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use ledger::{LedgerEvent, StateEvent};
-    use model::body::Body;
-
-    use super::*;
-
-    fn parse<T: Body>(text: &str) -> T {
-        T::parse(&model::json::parse(text.as_bytes()).unwrap()).unwrap()
-    }
-
-    #[test]
-    fn a_refund_booked_by_hand_is_for_no_later_return() {
-        let order = parse(
-            r#"{"customerId":"c","currency":"EUR","totals":{"gross":"30"},"items":[
-            {"lineId":"1","sku":"MUG","qty":3,"total":"30"}]}"#,
-        );
-        let two_mugs =
-            r#"{"orderId":"o","externalShipmentId":"s","items":[{"lineId":"1","qty":2}]}"#;
-        let one_mug = r#"{"latest":"r","items":[{"lineId":"1","qty":1}]}"#;
-
-        let exported = Ledger::new(order).apply(&LedgerEvent::State(StateEvent::Exported));
-        let shipped = exported
-            .unwrap()
-            .apply(&LedgerEvent::Shipped(parse(two_mugs)))
-            .unwrap();
-        let returned = shipped
-            .apply(&LedgerEvent::Returned(parse(one_mug)))
-            .unwrap();
-
-        // The ledger at the booking, and then the mugs that are open and outstanding after the return.
-        for (at_booking, expected) in [(&shipped, [0, 1]), (&returned, [1, 0])] {
-            let mut booking: ManualBooking = serde_json::from_str(
-                r#"{"kind":"refund","subject":"7","amount":"10","currency":"EUR","paid_at":null,
-                "lines":[{"line_id":"1","qty":"1","amount":"10"}]}"#,
-            )
-            .unwrap();
-            note_returned_pieces(&mut booking.lines, at_booking);
-
-            let mut loaded = returned.clone();
-            count_booked_by_hand(&mut loaded, &[booking]);
-
-            let mugs = loaded.goods_of(&loaded.order().items[0]);
-            assert_eq!(
-                [mugs.open(), mugs.outstanding_return()],
-                expected.map(Decimal::from)
-            );
-        }
-    }
 }

@@ -3,7 +3,7 @@
 //! A command that changes an order does this:
 //!
 //! 1. It locks the order and calls [`Update::new`], which may reject the event.
-//! 2. It stores the content of the event: the order, payment, refund or shipment.
+//! 2. It stores the content of the event: the order, payment, refund, correction or shipment.
 //! 3. It calls [`Update::apply`].
 
 use connector::erp::{Capabilities, MessageType, Notice, RefundNotice};
@@ -11,7 +11,7 @@ use ledger::{Ledger, LedgerEvent, LedgerRejection, OrderState, StateEvent, compa
 
 use super::decision::{self, OrderDecision};
 use super::rows::order::{self, OrderRow, Status};
-use super::rows::{order_check, refund};
+use super::rows::{Author, correction, order_check};
 use super::{restate, stored_ledger};
 use crate::connections::connectors;
 use crate::db::{Db, DbError, Timestamp};
@@ -115,6 +115,18 @@ impl<'a> Update<'a> {
     #[must_use]
     pub(crate) fn has_message(&self) -> bool {
         self.decision.message.is_some()
+    }
+
+    /// Stores the event as a [correction], if it is one.
+    pub(crate) fn store_correction(&self, db: &mut Db, author: Author<'_>) -> Result<(), DbError> {
+        correction::add(
+            db,
+            author,
+            self.row,
+            &self.event,
+            &self.before,
+            self.after(),
+        )
     }
 
     /// Stores the order's new state, raises and ends its issues, and queues the event's message to
@@ -225,8 +237,7 @@ impl<'a> Update<'a> {
         // The last comparison with the ERP was about the old ledger.
         order_check::invalidate(db, self.tenant_id, &self.row.order_id, now)?;
 
-        self.save_splits_of_refunds(db)?;
-        self.save_unreturned_money(db)?;
+        stored_ledger::save_splits(db, self.tenant_id, self.row, &self.before, after)?;
         self.save_replaced_skus(db)?;
 
         of_erp::update(db, self.tenant_id, self.row, |issues| {
@@ -234,21 +245,6 @@ impl<'a> Update<'a> {
             self.decision
                 .update_issues(issues, before, &self.event, version, self.erp);
         })
-    }
-
-    /// Stores an answer about the money of a refund that was booked by hand.
-    fn save_unreturned_money(&self, db: &mut Db) -> Result<(), DbError> {
-        let LedgerEvent::RefundReturned(subject, _) = &self.event else {
-            return Ok(());
-        };
-        let refund = self.after().refund_with_subject(subject);
-        if refund.is_none_or(|refund| refund.booking.is_none()) {
-            return Ok(());
-        }
-
-        let mut bookings = self.row.manual_bookings()?;
-        stored_ledger::note_unreturned_money(&mut bookings, self.after());
-        order::booked_by_hand::save(db, self.tenant_id, self.row, &bookings)
     }
 
     /// Remembers the SKUs that an amendment tells the ERP to replace.
@@ -261,27 +257,6 @@ impl<'a> Update<'a> {
 
         let replaced = comparison::replaced_skus(self.before.order(), self.after().order());
         order::replaced_skus::add(db, self.tenant_id, &self.row.order_id, replaced)
-    }
-
-    /// Stores anew how each refund is split into credit, repayment and waived money. An event can
-    /// change the split of an earlier refund: reducing the order turns a credit into a repayment.
-    /// An event can also say how an earlier refund's money went back.
-    fn save_splits_of_refunds(&self, db: &mut Db) -> Result<(), DbError> {
-        if self.before.refunds().is_empty() {
-            return Ok(());
-        }
-
-        for stored in refund::of_order(db, self.tenant_id, &self.row.order_id)? {
-            if let Some(entry) = self.after().refund(&stored.refund_id) {
-                refund::save_split(db, &stored, &entry.split)?;
-
-                let before = self.before.refund(&stored.refund_id);
-                if before.is_some_and(|before| before.refund != entry.refund) {
-                    refund::replace(db, &stored, &entry.refund)?;
-                }
-            }
-        }
-        Ok(())
     }
 }
 

@@ -45,6 +45,8 @@ use std::time::Duration;
 use inbox::queries::retention;
 use order_service::db::LOCK_WAIT;
 use order_service::issues::IssueResolution;
+use order_service::orders::booked_by_hand;
+use order_service::orders::rows::{Author, order};
 use serde_json::{Value, json};
 use support::world::{TENANT, World};
 
@@ -105,6 +107,18 @@ fn resolve(world: &World, condition: &str, resolution: IssueResolution) {
             let Some(open) = order_service::issues::find_open(db, TENANT, issue_id)? else {
                 return Ok(false);
             };
+            if let Some(order_id) = &open.order_id
+                && resolution == IssueResolution::Close
+            {
+                let author = Author {
+                    tenant_id: TENANT,
+                    client_id: &"operator".into(),
+                    operation_id: &format!("op_{issue_id}").into(),
+                    now: db.now()?,
+                };
+                let row = order::lock(db, TENANT, order_id)?.expect("the order exists");
+                booked_by_hand::on_closed(db, author, &row, &open.issue, open.since)?;
+            }
             order_service::issues::resolve(db, TENANT, &open, resolution, Duration::from_hours(1))
         })
         .expect("the database works");

@@ -21,12 +21,9 @@ use model::body::Body;
 use model::payment::Reversal;
 use model::time::Timestamp;
 use order_service::id::OrderId;
-use order_service::issues::{Answer, Issue, IssueCode, IssueList, IssueState, booked_by_closing};
-use order_service::orders::rows::order::booked_by_hand::ManualBooking;
-use order_service::orders::stored_ledger::{
-    count_booked_by_hand, note_returned_pieces, note_unreturned_money,
-};
-use order_service::orders::{decision, questions};
+use order_service::issues::{Answer, Issue, IssueCode, IssueList, IssueState};
+use order_service::orders::rows::manual_booking::{ManualBooking, subject_of_deletion};
+use order_service::orders::{booked_by_hand, decision, questions};
 use order_service::outbox::State;
 use order_service::problem::Code;
 
@@ -228,8 +225,6 @@ impl Service {
         }
 
         self.plant_bugs_in_issues();
-        note_unreturned_money(&mut self.manual_bookings, &self.ledger);
-        self.load_ledger();
         Ok(())
     }
 
@@ -248,17 +243,18 @@ impl Service {
         Some(money)
     }
 
-    /// Stores the ledger and loads it again, which counts anew what was booked by hand.
-    fn load_ledger(&mut self) {
-        if self.manual_bookings.is_empty() {
-            return;
+    /// Withdraws the refund whose deletion has this subject, because staff have undone it.
+    fn undo_refund(&mut self, deletion: &str) {
+        for booking in &mut self.manual_bookings {
+            booking.is_withdrawn |= subject_of_deletion(&booking.subject) == deletion;
         }
 
         let mut stored = self.ledger.clone().into_stored();
-        stored.refunds.retain(|entry| entry.id.is_some());
-
+        stored.refunds.retain(|entry| match &entry.id {
+            Some(id) => Issue::refund_deleted("", "1", id).subject != deletion,
+            None => subject_of_deletion(entry.key()) != deletion,
+        });
         self.ledger = Ledger::from_stored(stored);
-        count_booked_by_hand(&mut self.ledger, &self.manual_bookings);
     }
 
     /// The shop's payment, if the service has recorded it.
@@ -491,7 +487,6 @@ impl Service {
             shipped_at: self.shipped_at,
             corrected_at: None,
             has_corrected_address: false,
-            has_refunds_without_split: false,
             manual_bookings: self.manual_bookings.clone(),
         }
     }
@@ -536,10 +531,12 @@ impl Service {
     pub fn close(&mut self, issue: &Issue) {
         self.mark_as_closed(issue);
 
-        if let Some(mut booking) = booked_by_closing(issue) {
-            note_returned_pieces(&mut booking.lines, &self.ledger);
+        if let Some(booking) = booked_by_hand::booked_by_closing(issue, self.now) {
+            booked_by_hand::count(&mut self.ledger, &booking);
             self.manual_bookings.push(booking);
-            self.load_ledger();
+        }
+        if issue.code == IssueCode::RefundDeleted {
+            self.undo_refund(&issue.subject);
         }
         if let Some(event) = decision::chosen_by_closing(issue, &self.ledger) {
             self.apply(&event).unwrap();

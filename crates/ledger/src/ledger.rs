@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 
 use model::order::Order;
 use model::shipment::Shipment;
-use model::time::Timestamp;
 use rust_decimal::Decimal;
 
 mod assignment;
@@ -32,10 +31,11 @@ mod withdrawal;
 
 pub use assignment::{RefundedGoods, UnclearRefund};
 pub use balance::Balance;
-pub use booked_by_hand::{BookedByHand, RefundBooking};
+pub use booked_by_hand::{PaymentByHand, RefundBooking};
 pub use books::{Books, Document, DocumentKind, TakenBack};
 pub use event::{LedgerEvent, LedgerRejection};
 pub use goods::{Fulfilment, Goods, Returns};
+pub use legacy::UnsplitBooking;
 pub use payment_status::PaymentStatus;
 pub use reversal::{ReversalEntry, ReversedPayment};
 pub use split::{RefundEntry, Split};
@@ -51,11 +51,7 @@ pub struct Ledger {
     order: Order,
     state: OrderState,
     paid: Decimal,
-    /// The part of a payment booked by hand that exceeds the order's total. It is not part of
-    /// `paid` until an edit changes the total.
-    paid_ahead: Decimal,
-    /// When the customer made the payment that was booked by hand.
-    paid_by_hand_at: Option<Timestamp>,
+    paid_by_hand: Option<PaymentByHand>,
     reversals: Vec<ReversalEntry>,
     withdrawn_payments: Vec<ReversalEntry>,
     refunds: Vec<RefundEntry>,
@@ -92,13 +88,6 @@ impl Ledger {
     #[must_use]
     pub fn paid(&self) -> Decimal {
         self.paid
-    }
-
-    /// The part of a payment booked by hand that exceeds the order's total. The ERP has that money,
-    /// but it is not part of [`Ledger::paid`] until an edit raises the total.
-    #[must_use]
-    pub fn paid_ahead(&self) -> Decimal {
-        self.paid_ahead
     }
 
     /// The refunds, oldest first.

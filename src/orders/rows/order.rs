@@ -13,14 +13,12 @@ use crate::id::{ClientId, OperationId, OrderId, TenantId};
 use crate::problem::{Code, Problem};
 use crate::{locked_on_db, on_db, stock};
 
-pub mod booked_by_hand;
 pub mod channels;
 pub mod dates;
 pub mod debts;
 pub mod excerpt;
 pub(crate) mod names;
 pub mod replaced_skus;
-pub(crate) mod reversals;
 pub(crate) mod sequence;
 mod state;
 
@@ -290,9 +288,9 @@ pub struct OrderRow {
     pub reference: String,
     /// The ERP's order number.
     pub erp_reference: Option<String>,
-    /// The sum of its payments, an exact decimal.
+    /// A cache of the sum of its payments' rows, an exact decimal.
     pub paid_amount: String,
-    /// The sum of its refunds, an exact decimal.
+    /// A cache of the sum of its refunds' rows, an exact decimal.
     pub refunded_amount: String,
     /// How much of it is shipped.
     #[diesel(deserialize_as = StoredFulfilment)]
@@ -311,10 +309,10 @@ pub struct OrderRow {
     pub accepted_unpaid: Option<String>,
     /// The `lineId`s that edits have lowered after its payment, as JSON.
     pub reduced_lines: Option<String>,
-    /// Its [`manual_bookings`](OrderRow::manual_bookings), as JSON.
-    booked_by_hand: Option<String>,
-    /// Its [`stored_reversals`](OrderRow::stored_reversals), as JSON.
-    reversals: Option<String>,
+    /// Whether it has any [manual booking](super::manual_booking).
+    pub has_manual_bookings: bool,
+    /// Whether it has any [correction](super::correction).
+    pub has_corrections: bool,
     /// Its version when it was last reopened. Derived idempotency keys include it, so that a second
     /// cancellation is not mistaken for a retry of the first.
     pub reopened_version: Option<i64>,

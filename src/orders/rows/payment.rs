@@ -1,4 +1,4 @@
-//! The `payments` table.
+//! The `payments` table, without the rows that are [booked by hand](super::manual_booking).
 
 use diesel::prelude::*;
 use ledger::Ledger;
@@ -68,6 +68,7 @@ pub fn of_order(
     let found = on_db!(db, |conn| payments::table
         .filter(payments::tenant_id.eq(tenant_id))
         .filter(payments::order_id.eq(order_id))
+        .filter(payments::booked_by_hand.eq(false))
         .order(payments::created_at)
         .select(PaymentRow::as_select())
         .load(conn));
@@ -105,6 +106,7 @@ pub(crate) fn find(
 ) -> Result<Option<PaymentRow>, DbError> {
     let found = on_db!(db, |conn| payments::table
         .find((tenant_id, payment_id))
+        .filter(payments::booked_by_hand.eq(false))
         .select(PaymentRow::as_select())
         .first(conn)
         .optional());

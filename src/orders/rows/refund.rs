@@ -1,4 +1,4 @@
-//! The `refunds` table.
+//! The `refunds` table, without the rows that are [booked by hand](super::manual_booking).
 
 use diesel::prelude::*;
 use ledger::Split;
@@ -29,7 +29,7 @@ pub struct RefundRow {
     pub external_refund_id: Option<String>,
     /// The normalised request body.
     pub document: String,
-    /// Its [`Split`], as JSON. A row without one gets it when its order changes.
+    /// Its [`Split`], as JSON. Only a withdrawn refund can lack it.
     pub split: Option<String>,
     /// When it was created.
     pub created_at: db::Timestamp,
@@ -66,8 +66,13 @@ pub(crate) fn save_split(db: &mut Db, row: &RefundRow, split: &Split) -> Result<
 
 /// Marks a refund as withdrawn. Its row stays, so that the shop's id of it stays taken: an ERP would
 /// take a second refund with that id for a duplicate. The order must be locked.
-pub(crate) fn withdraw(db: &mut Db, refund: &RefundRow, now: db::Timestamp) -> Result<(), DbError> {
-    let stored = refunds::table.find((&refund.tenant_id, &refund.refund_id));
+pub(crate) fn withdraw(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    refund_id: &str,
+    now: db::Timestamp,
+) -> Result<(), DbError> {
+    let stored = refunds::table.find((tenant_id, refund_id));
     on_db!(db, |conn| diesel::update(stored)
         .set(refunds::withdrawn_at.eq(now))
         .execute(conn))?;
@@ -82,6 +87,7 @@ pub(crate) fn find(
 ) -> Result<Option<RefundRow>, DbError> {
     let found = on_db!(db, |conn| refunds::table
         .find((tenant_id, refund_id))
+        .filter(refunds::booked_by_hand.eq(false))
         .select(RefundRow::as_select())
         .first(conn)
         .optional());
@@ -108,6 +114,7 @@ pub(crate) fn including_withdrawn(
     let found = on_db!(db, |conn| refunds::table
         .filter(refunds::tenant_id.eq(tenant_id))
         .filter(refunds::order_id.eq(order_id))
+        .filter(refunds::booked_by_hand.eq(false))
         .order((refunds::created_at, refunds::refund_id))
         .select(RefundRow::as_select())
         .load(conn));

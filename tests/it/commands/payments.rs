@@ -285,7 +285,7 @@ async fn a_reference_is_optional_and_unique_per_order(world: World) {
 
 #[db_test]
 async fn an_unexpected_payment_is_recorded_unless_it_may_be_a_retry(world: World) {
-    const BY_HAND: &str = r#"booked_by_hand = '[{"kind":"payment","subject":"","amount":"9","currency":"EUR","paid_at":null}]'"#;
+    const BY_HAND: &str = "paid_amount = '9', has_manual_bookings = TRUE";
     const ABANDONED: &str = "status = 'rejected', given_up_at = created_at";
     const ASKS: &str = "payment_may_be_duplicate";
     const OWES: &str = "paid_not_refunded";
@@ -345,6 +345,14 @@ async fn an_unexpected_payment_is_recorded_unless_it_may_be_a_retry(world: World
         world.database().execute(&format!(
             "UPDATE orders SET {change} WHERE order_id = '{order_id}'; DELETE FROM issues"
         ));
+        if change == BY_HAND {
+            world.database().execute(&format!(
+                r#"INSERT INTO payments (tenant_id, payment_id, order_id, client_id, operation_id, created_at, booked_by_hand, document)
+                SELECT tenant_id, 'by hand', order_id, '', '', created_at, TRUE,
+                    '{{"kind":"payment","subject":"","at":"2027-01-01T00:00:00","lines":[],"return_confirmed":false}}'
+                FROM orders WHERE order_id = '{order_id}'"#
+            ));
+        }
 
         let answer = pay(&teller, &format!("p{number}"), &order_id, amount, reference).await;
 
@@ -361,7 +369,7 @@ async fn an_unexpected_payment_is_recorded_unless_it_may_be_a_retry(world: World
         assert_eq!(outcome.join(" "), expected, "row {number}");
 
         let payments = world.rows(&format!(
-            "SELECT payment_id FROM payments WHERE order_id = '{order_id}'"
+            "SELECT payment_id FROM payments WHERE order_id = '{order_id}' AND NOT booked_by_hand"
         ));
         assert_eq!(
             payments.len(),

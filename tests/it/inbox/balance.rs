@@ -56,6 +56,8 @@ fn webhook_erp(world: &World) -> FakeErp {
 }
 
 fn stored_ledger(world: &World) -> Ledger {
+    support::money::assert_sums_follow_rows(world.database());
+
     let mut db = connect(world.database());
     let row = order::by_shop_id(&mut db, TENANT, CHANNEL, "1001").expect("the database works");
     stored_ledger::load(&mut db, TENANT, &row.expect("it is imported")).expect("the database works")
@@ -557,6 +559,45 @@ async fn a_refund_booked_by_hand_counts_and_is_never_sent(world: World) {
     );
 }
 
+#[db_test]
+async fn a_refund_booked_by_hand_keeps_its_date_and_follows_an_edit(world: World) {
+    let api = Scripted::<Api>::start();
+    let shop = poll::connect(&world, &api);
+    connect_sandbox(&world, TENANT);
+    let date = chrono::SubsecRound::trunc_subsecs(support::wait::now(), 0);
+    api.with(|api| {
+        let created = date.format("%FT%T").to_string();
+        api.refunds = vec![json!({"id": 90, "amount": "10.00", "date_created_gmt": created})];
+    });
+    save(&world, &shop, &mugs(8, "processing", 3)).await;
+    world.database().execute(&format!(
+        "UPDATE api_keys SET scopes = 'orders:write' WHERE client_id = '{CHANNEL}'"
+    ));
+    save(
+        &world,
+        &shop,
+        &with_refund(mugs(9, "processing", 3), "10.00"),
+    )
+    .await;
+    close(&world).await;
+
+    let booked = stored_ledger(&world).refunds()[0].clone();
+    assert_eq!(booked.refund.refunded_at, Some(date.naive_utc()));
+    assert_eq!(booked.credited(), 10.into());
+
+    save(
+        &world,
+        &shop,
+        &with_refund(mugs(10, "processing", 2), "10.00"),
+    )
+    .await;
+    assert_settled(&world, 20, 2);
+    assert_eq!(
+        world.count(r#"refunds WHERE split LIKE '%"repaid":"10"%'"#),
+        1
+    );
+}
+
 #[db_test(either)]
 async fn a_refund_booked_by_hand_before_the_payment_leaves_nothing_due(world: World) {
     let api = Scripted::<Api>::start();
@@ -630,7 +671,10 @@ async fn money_booked_by_hand_counts_once_and_is_never_sent_after_its_issues_are
         world.rows("SELECT paid_amount, refunded_amount FROM orders"),
         [json!({"paid_amount": "20", "refunded_amount": "5"})]
     );
-    assert_eq!([world.count("payments"), world.count("refunds")], [0, 0]);
+    for table in ["payments", "refunds"] {
+        assert_eq!(world.count(table), 1);
+        assert_eq!(world.count(&format!("{table} WHERE booked_by_hand")), 1);
+    }
     assert_eq!(types(&erp), ["order.created"]);
 }
 

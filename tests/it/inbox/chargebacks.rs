@@ -89,6 +89,8 @@ async fn answer(world: &World, code: &str, answer: &str) {
 
 /// `netPaid` and `owed`, as the API shows them.
 async fn balance(world: &World) -> [Value; 2] {
+    support::money::assert_sums_follow_rows(world.database());
+
     let (desk, order_id) = operator(world);
     let order = desk.get(&format!("/v1/orders/{order_id}")).await;
     let order = order.expect(200).json();

@@ -618,7 +618,6 @@ impl ShopCase {
             shipped_at: (self.shipped != Fulfilment::Open).then(|| at(2)),
             corrected_at: None,
             has_corrected_address: false,
-            has_refunds_without_split: false,
             manual_bookings: Vec::new(),
         })
     }

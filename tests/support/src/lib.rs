@@ -14,6 +14,7 @@ pub mod http;
 pub mod http1;
 pub mod lossy_proxy;
 pub mod matrix;
+pub mod money;
 pub mod needs;
 pub mod nginx;
 pub mod odoo;

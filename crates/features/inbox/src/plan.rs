@@ -20,7 +20,7 @@ use order_service::connections::time_zone::{self, Tz};
 use order_service::db::Timestamp;
 use order_service::id::OrderId;
 use order_service::issues::{Issue, IssueCode, IssueState};
-use order_service::orders::rows::order::booked_by_hand::{ManualBooking, ManualKind};
+use order_service::orders::rows::manual_booking::{ManualBooking, ManualKind};
 use order_service::problem::Code;
 
 mod changes;
@@ -218,8 +218,6 @@ pub struct OurOrder {
     pub refunds: Vec<(String, bool)>,
     /// What staff have booked by hand, and the service must never send.
     pub manual_bookings: Vec<ManualBooking>,
-    /// Whether it has refunds without a stored split. Any change of the order stores their splits.
-    pub has_refunds_without_split: bool,
     /// When it was imported.
     pub created_at: Timestamp,
     /// When its first shipment became known.
@@ -253,7 +251,7 @@ impl OurOrder {
         bookings.any(|booking| booking.kind == ManualKind::Payment)
     }
 
-    /// Whether staff have booked by hand the refund, or the deletion, that has this subject.
+    /// Whether staff have booked by hand the refund that has this subject.
     fn is_refund_booked_by_hand(&self, subject: &str) -> bool {
         let mut bookings = self.manual_bookings.iter();
         bookings.any(|booking| booking.subject == subject)

@@ -6,7 +6,7 @@ use model::time::Timestamp;
 
 use super::*;
 use crate::ledger::tests::parse;
-use crate::ledger::{BookedByHand, LedgerEvent, StoredLedger};
+use crate::ledger::{LedgerEvent, StoredLedger};
 use crate::sale::notation::{decimal, play, sale};
 use crate::sale::{StatementStatus, UnassignedMoney};
 
@@ -269,10 +269,8 @@ fn without_a_payment_money_is_a_difference_only_while_the_goods_wait_for_it() {
 #[test]
 fn money_that_was_booked_by_hand_is_expected_but_never_due() {
     let mut case = Case::new("edit 8 1");
-    case.ledger.add_booked_by_hand([BookedByHand::Payment {
-        amount: 130.into(),
-        paid_at: None,
-    }]);
+    case.ledger
+        .book_payment_by_hand(130.into(), model::time::Timestamp::default());
 
     assert_eq!(case.follow(""), "not yet 130");
     assert_eq!(case.follow("staff 130"), "");

@@ -114,6 +114,11 @@ impl Ledger {
             LedgerEvent::Returned(returns) => next.returns = Some(returns.clone()),
         }
 
+        if next.state.is_cancelled() {
+            next.count_paid_ahead();
+        }
+        next.limit_credits_booked_by_hand();
+
         let can_change_open_goods = matches!(
             event,
             LedgerEvent::Amended(_)
@@ -170,11 +175,8 @@ impl Ledger {
     fn edit(&mut self, order: &Order) {
         let previous = std::mem::replace(&mut self.order, order.clone());
 
-        // A payment that was booked by hand may have exceeded the old total. That surplus has
-        // waited for the edit that changes the total, and now counts as paid.
         if previous.gross() != order.gross() {
-            self.paid += self.paid_ahead;
-            self.paid_ahead = Decimal::ZERO;
+            self.count_paid_ahead();
         }
 
         self.adjust_refunds_to_edit(&previous);
@@ -247,14 +249,16 @@ impl Ledger {
         paid_at: Option<Timestamp>,
         paid_amount: Decimal,
     ) {
-        let Some(paid_at) = paid_at else {
-            return;
-        };
+        let is_first_payment = self.paid.is_zero();
 
         let mut available = paid_amount;
         for entry in &mut self.refunds {
-            let refunded_at = entry.refund.refunded_at;
-            let was_made_after_payment = refunded_at.is_some_and(|at| at > paid_at);
+            let was_made_after_payment = match (&entry.booking, entry.refund.refunded_at) {
+                // Its date may only be that of its issue.
+                (Some(booking), _) => is_first_payment && !booking.is_before_payment,
+                (None, Some(refunded_at)) => paid_at.is_some_and(|at| refunded_at > at),
+                (None, None) => false,
+            };
             if !was_made_after_payment {
                 continue;
             }

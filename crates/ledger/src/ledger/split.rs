@@ -43,6 +43,9 @@ model::body! {
         surplus: List<ShippedLine, 0, MAX_LINES>,
         /// The `lineId`s whose units are credited, although the refund may only return a discount.
         may_be_discount: List<Text<1, 64>, 0, MAX_LINES>,
+        /// Whether version 0.1 or 0.2 recorded the refund, and the order hadn't changed since when
+        /// an upgrade added this split.
+        is_inferred: bool = false,
     }
 }
 
@@ -105,6 +108,13 @@ impl RefundEntry {
     #[must_use]
     pub fn returned_via(&self) -> ReturnedVia {
         self.refund.returned_via.unwrap_or(ReturnedVia::Gateway)
+    }
+
+    /// What identifies the refund within its order: its id, or the subject of its booking.
+    #[must_use]
+    pub fn key(&self) -> &str {
+        let subject = self.booking.as_ref().map(|booking| &booking.subject);
+        self.id.as_ref().or(subject).map_or("", String::as_str)
     }
 
     /// What an operator calls the refund: the shop's id of it, or else ours.
@@ -348,6 +358,7 @@ impl Split {
             is_asked: false,
             surplus: Vec::new(),
             may_be_discount: Vec::new(),
+            is_inferred: false,
         }
     }
 }
@@ -395,8 +406,8 @@ impl Ledger {
     /// nothing, is a repayment. A refund of 20 that names two mugs is a credit, and 20 remain
     /// overpaid.
     ///
-    /// A refund without a stored split gets this one whenever its order is loaded. Splits name
-    /// credit notes, so the result must never change.
+    /// An upgrade gives this split to a refund that was stored without one. Splits name credit
+    /// notes, so the result must never change.
     pub(super) fn split_refund(&self, id: Option<String>, refund: Refund) -> RefundEntry {
         self.split_refund_by(id, refund, |item| self.is_closer_to_discount(item))
     }
@@ -624,47 +635,6 @@ impl Ledger {
             if entry.credited().is_zero() {
                 entry.split.items.clear();
             }
-        }
-    }
-
-    /// Splits and adds refunds that have no stored split: those whose row lacks it, and those that
-    /// were booked by hand. `refunds` has each one with its id, oldest first.
-    ///
-    /// Nothing says whether these refunds came before the payment, so the figures decide. An order
-    /// of 100 has a payment of 90 and a refund of 10. The refund explains the missing 10, so it
-    /// counts as waived: it came first, and moved no money.
-    pub fn add_refunds_without_split(&mut self, refunds: Vec<(Option<String>, Refund)>) {
-        let balance = self.balance();
-        let overpaid = balance.overpaid();
-
-        // If the order was once paid in full, the unpaid rest stems from a later edit instead.
-        let refunded: Decimal = refunds.iter().map(|(_, refund)| refund.amount).sum();
-        let refunds_explain_unpaid_rest =
-            !self.was_paid_in_full && balance.payable().is_some_and(|unpaid| unpaid <= refunded);
-
-        // The refund that is split first repays the overpayment. The likeliest repayment is a
-        // refund of exactly that amount, and after that a refund that names no pieces.
-        let mut by_likelihood: Vec<_> = refunds.into_iter().enumerate().collect();
-        by_likelihood.sort_by_key(|(_, (_, refund))| {
-            let has_other_amount = refund.amount != overpaid;
-            let has_pieces = refund.items.iter().any(names_pieces);
-            (has_other_amount, has_pieces)
-        });
-
-        let existing_refunds = self.refunds.len();
-        let mut added_positions = Vec::new();
-        for (position, (id, refund)) in by_likelihood {
-            let mut entry = self.split_refund(id, refund);
-            if refunds_explain_unpaid_rest {
-                let unpaid = self.balance().payable().unwrap_or_default();
-                entry.split.waived = entry.split.waived.max(unpaid.min(entry.credited()));
-            }
-
-            // The ledger keeps its refunds oldest first, in whichever order they were split.
-            let older_refunds = added_positions.iter().filter(|added| **added < position);
-            let index = existing_refunds + older_refunds.count();
-            self.refunds.insert(index, entry);
-            added_positions.push(position);
         }
     }
 }

@@ -6,7 +6,7 @@ use model::order::Order;
 use model::shipment::Shipment;
 use rust_decimal::Decimal;
 
-use super::{Fulfilment, Ledger, OrderState, RefundEntry, Returns, ReversalEntry};
+use super::{Fulfilment, Ledger, OrderState, PaymentByHand, RefundEntry, Returns, ReversalEntry};
 
 /// The stored facts of a [`Ledger`], as plain data.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,6 +17,8 @@ pub struct StoredLedger {
     pub state: OrderState,
     /// See [`Ledger::paid`].
     pub paid: Decimal,
+    /// See [`Ledger::paid_by_hand`].
+    pub paid_by_hand: Option<PaymentByHand>,
     /// See [`Ledger::reversals`].
     pub reversals: Vec<ReversalEntry>,
     /// See [`Ledger::withdrawn_payments`].
@@ -50,6 +52,7 @@ impl StoredLedger {
             order,
             state: OrderState::Accepted,
             paid: Decimal::ZERO,
+            paid_by_hand: None,
             reversals: Vec::new(),
             withdrawn_payments: Vec::new(),
             refunds: Vec::new(),
@@ -66,17 +69,13 @@ impl StoredLedger {
 
 impl Ledger {
     /// Rebuilds a ledger. No rule is checked, because the rules held when the facts were stored.
-    ///
-    /// Refunds without a split and money that was booked by hand are added afterwards, with
-    /// [`Ledger::add_refunds_without_split`] and [`Ledger::add_booked_by_hand`].
     #[must_use]
     pub fn from_stored(stored: StoredLedger) -> Ledger {
         Ledger {
             order: stored.order,
             state: stored.state,
             paid: stored.paid,
-            paid_ahead: Decimal::ZERO,
-            paid_by_hand_at: None,
+            paid_by_hand: stored.paid_by_hand,
             reversals: stored.reversals,
             withdrawn_payments: stored.withdrawn_payments,
             refunds: stored.refunds,
@@ -91,14 +90,14 @@ impl Ledger {
         }
     }
 
-    /// The facts that [`Ledger::from_stored`] takes. They do not include the part of a payment
-    /// booked by hand that exceeds the order's total.
+    /// The facts that [`Ledger::from_stored`] takes.
     #[must_use]
     pub fn into_stored(self) -> StoredLedger {
         StoredLedger {
             order: self.order,
             state: self.state,
             paid: self.paid,
+            paid_by_hand: self.paid_by_hand,
             reversals: self.reversals,
             withdrawn_payments: self.withdrawn_payments,
             refunds: self.refunds,

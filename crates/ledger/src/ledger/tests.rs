@@ -372,10 +372,7 @@ fn refunds_without_a_stored_split_get_the_same_one() {
 #[test]
 fn a_payment_booked_by_hand_counts_beyond_the_total_only_after_an_edit() {
     let mut ledger = play("edit 8 1").unwrap();
-    ledger.add_booked_by_hand([BookedByHand::Payment {
-        amount: 130.into(),
-        paid_at: None,
-    }]);
+    ledger.book_payment_by_hand(130.into(), model::time::Timestamp::default());
     assert_eq!((ledger.paid(), ledger.refund_due()), (100.into(), None));
 
     let raise = LedgerEvent::Amended(Box::new(order(11, 1)));
@@ -397,29 +394,58 @@ fn the_pieces_of_a_refund_booked_by_hand_count_like_those_of_any_other() {
         let sent = play(&format!("{steps}, refund 10 mug 1")).unwrap();
 
         let mut by_hand = play(steps).unwrap();
-        by_hand.add_booked_by_hand([BookedByHand::Refund {
-            amount: 10.into(),
-            items: sent.refunds[0].refund.items.clone(),
-            returns: Some(sent.refunds[0].split.returns.clone()),
+        let booking = RefundBooking {
             is_before_payment: by_hand.paid.is_zero(),
-            booking: RefundBooking::default(),
-        }]);
+            ..RefundBooking::default()
+        };
+        by_hand.book_refund_by_hand(sent.refunds[0].refund.clone(), booking);
 
         assert_eq!(by_hand.balance(), sent.balance(), "{steps}");
         assert!(by_hand.goods().eq(sent.goods()), "{steps}");
     }
 }
 
+fn mere_amount(amount: u32) -> model::refund::Refund {
+    parse(&format!(
+        r#"{{"orderId":"o","currency":"EUR","amount":"{amount}"}}"#
+    ))
+}
+
+#[test]
+fn a_cancellation_counts_the_whole_payment_that_was_booked_by_hand() {
+    let mut ledger = play("edit 8 1").unwrap();
+    ledger.book_payment_by_hand(130.into(), model::time::Timestamp::default());
+
+    let cancel = LedgerEvent::State(StateEvent::CancelRequested(CancelledBy::Shop));
+    let cancelled = ledger.apply(&cancel).unwrap();
+    let cancelled = cancelled
+        .apply(&LedgerEvent::State(StateEvent::CancelledInErp))
+        .unwrap_or(cancelled);
+
+    assert_eq!(cancelled.refund_due(), Some(130.into()));
+    assert_eq!(cancelled.paid_by_hand().unwrap().counted, 130.into());
+}
+
+#[test]
+fn a_refund_that_is_booked_by_hand_ahead_of_its_payment_moves_money_once_that_is_booked() {
+    for (is_before_payment, payment, net_paid) in [(false, 100, 90), (true, 90, 90)] {
+        let mut ledger = play("edit 8 1").unwrap();
+        let booking = RefundBooking {
+            is_before_payment,
+            ..RefundBooking::default()
+        };
+        ledger.book_refund_by_hand(mere_amount(10), booking);
+        ledger.book_payment_by_hand(payment.into(), model::time::Timestamp::default());
+
+        assert_eq!(ledger.paid(), payment.into());
+        assert_eq!(ledger.balance().net_paid(), net_paid.into());
+    }
+}
+
 #[test]
 fn a_refund_booked_by_hand_credits_no_more_than_the_total() {
     let mut ledger = play("pay 100, reverse 20, edit 6 1").unwrap();
-    ledger.add_booked_by_hand([BookedByHand::Refund {
-        amount: 100.into(),
-        items: Vec::new(),
-        returns: None,
-        is_before_payment: false,
-        booking: RefundBooking::default(),
-    }]);
+    ledger.book_refund_by_hand(mere_amount(100), RefundBooking::default());
 
     assert_eq!(ledger.balance().credited(), 80.into());
     assert_eq!(ledger.payment_due(), Some(20.into()));

@@ -145,8 +145,7 @@ fn paid_at(
     row: &OrderRow,
     ledger: &Ledger,
 ) -> Result<Timestamp, DbError> {
-    let by_hand = row.manual_bookings()?;
-    let mut dates: Vec<Timestamp> = by_hand.iter().filter_map(|one| one.paid_at).collect();
+    let mut dates = Vec::from_iter(ledger.paid_by_hand_at());
     for stored in standing_payments(db, tenant_id, &row.order_id, ledger)? {
         let payment: Payment = super::read(&stored.document)?;
         dates.push(payment.paid_at.unwrap_or(stored.created_at));

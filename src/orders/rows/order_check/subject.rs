@@ -75,7 +75,8 @@ pub fn find(
         .and(order_checks::order_id.eq(orders::order_id));
     let its_payments = payments::tenant_id
         .eq(orders::tenant_id)
-        .and(payments::order_id.eq(orders::order_id));
+        .and(payments::order_id.eq(orders::order_id))
+        .and(payments::booked_by_hand.eq(false));
     let its_skus = order_skus::table
         .filter(order_skus::tenant_id.eq(tenant_id))
         .filter(order_skus::order_id.eq(order_id))

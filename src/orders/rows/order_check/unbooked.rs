@@ -21,6 +21,7 @@ use crate::db::schema::{order_checks, orders, payments, refunds};
 use crate::db::{Cursor, Db, DbError, Timestamp, Unprepared};
 use crate::id::{OrderId, TenantId};
 use crate::on_db;
+use crate::orders::rows::correction::{self, CorrectionRow};
 use crate::orders::rows::order::{self, OrderRow};
 use crate::orders::rows::payment::{self, Payment, PaymentRow};
 use crate::orders::rows::refund::{Refund, RefundRow};
@@ -115,10 +116,11 @@ pub fn of_orders(
     Ok(found)
 }
 
-/// The payments and refunds of some orders.
+/// The payments, refunds and corrections of some orders.
 struct MoneyRows {
     payments: Vec<PaymentRow>,
     refunds: Vec<RefundRow>,
+    corrections: Vec<CorrectionRow>,
 }
 
 impl MoneyRows {
@@ -131,18 +133,26 @@ impl MoneyRows {
             payments::table
                 .filter(payments::tenant_id.eq(tenant_id))
                 .filter(payments::order_id.eq_any(order_ids))
+                .filter(payments::booked_by_hand.eq(false))
                 .select(PaymentRow::as_select())
         )
         .load(conn))?;
-        let refunds = on_db!(db, |conn| Unprepared(
+        let refunds = on_db!(&mut *db, |conn| Unprepared(
             refunds::table
                 .filter(refunds::tenant_id.eq(tenant_id))
                 .filter(refunds::order_id.eq_any(order_ids))
                 .filter(refunds::withdrawn_at.is_null())
+                .filter(refunds::booked_by_hand.eq(false))
                 .select(RefundRow::as_select())
         )
         .load(conn))?;
-        Ok(MoneyRows { payments, refunds })
+        let corrections = correction::of_orders(db, tenant_id, order_ids)?;
+
+        Ok(MoneyRows {
+            payments,
+            refunds,
+            corrections,
+        })
     }
 
     /// The money that is not booked yet for one of these orders, oldest first.
@@ -213,10 +223,13 @@ fn records_by_name(rows: &MoneyRows, order: &OrderRow) -> Result<HashMap<String,
         records.insert(name, outgoing(refund.refunded_at.unwrap_or(row.created_at)));
     }
 
-    for stored in order.stored_reversals()? {
-        let reversal = stored.entry()?.reversal;
-        let date = reversal.reversed_at.unwrap_or(stored.created_at);
-        records.insert(reversal_name(&reversal), outgoing(date));
+    for row in &rows.corrections {
+        if row.order_id == order.order_id
+            && let Some(entry) = row.reversal()?
+        {
+            let date = entry.reversal.reversed_at.unwrap_or(row.created_at);
+            records.insert(reversal_name(&entry.reversal), outgoing(date));
+        }
     }
 
     Ok(records)

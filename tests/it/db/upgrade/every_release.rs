@@ -140,13 +140,22 @@ impl Contents {
     fn assert_kept_in(&self, upgraded: &Database, saved: Saved) {
         let kept = Contents::of(upgraded);
         for (table, rows) in &self.records {
-            assert_eq!(&kept.records[table], rows, "{table}");
+            // Money that was booked by hand had no rows before version 1.2.
+            let mut kept = kept.records[table].clone();
+            if ["payments", "refunds"].contains(table) {
+                let added = upgraded.rows(&format!(
+                    "SELECT document FROM {table} WHERE booked_by_hand"
+                ));
+                kept.retain(|row| !added.contains(&json!({"document": row["document"]})));
+            }
+            assert_eq!(&kept, rows, "{table}");
         }
         assert_eq!(kept.pending, self.pending);
 
+        support::money::assert_sums_follow_rows(upgraded);
         assert_eq!(upgraded.count("orders WHERE payment_status IS NULL"), 0);
         assert_eq!(
-            upgraded.count("orders WHERE booked_by_hand IS NOT NULL"),
+            upgraded.count("orders WHERE has_manual_bookings"),
             orders_with_manual_bookings(saved)
         );
     }
@@ -160,8 +169,9 @@ fn orders_with_manual_bookings(saved: Saved) -> i64 {
         // Version 0.1.0 also kept such a mark for a refund that it had sent.
         Saved::Release("0.1.0-b" | "0.1.0-c") | Saved::OldestRows => 3,
         Saved::Release(_) | Saved::Version1_0 => 2,
-        Saved::Version0_3 => 19,
-        Saved::CurrentRows => 21,
+        // In one further order, only the deletion of a refund was booked, which withdraws its row.
+        Saved::Version0_3 => 18,
+        Saved::CurrentRows => 20,
     }
 }
 

@@ -20,6 +20,8 @@ const MORE_ROWS: &str = r"
     INSERT INTO stock (tenant_id, sku, on_hand, created_at, updated_at)
         VALUES ('acme', 'MUG', 9007199254740993, '2027-01-02 10:00:00', '2027-01-02 10:00:00.123456');
     INSERT INTO stock_products VALUES ('acme', 'MUG', 'MUG', '{}', TRUE);
+    INSERT INTO corrections
+        SELECT tenant_id, order_id, 99, 'return', 'ref_1', 'shop', 'op_2', '{}', created_at FROM orders LIMIT 1;
     INSERT INTO messages
         SELECT tenant_id, 'msg_1', order_id, 'shop', 'op_2', 'order-confirmation', 'en', 'sent', created_at, created_at
         FROM orders LIMIT 1;

@@ -9,8 +9,7 @@ use ledger::booking::{Booking, Flaw, MissingSetting, Obstacle};
 use ledger::comparison::Comparison;
 use ledger::sale::Sale;
 use ledger::{
-    BookedByHand, CancelledBy, DocumentKind, Ledger, LedgerEvent, RefundedGoods, ReversedPayment,
-    StateEvent,
+    CancelledBy, DocumentKind, Ledger, LedgerEvent, RefundedGoods, ReversedPayment, StateEvent,
 };
 use model::body::Body;
 use order_service::issues::{Answer, Choice, Issue, IssueCode, IssueList, IssueState, OrderForm};
@@ -638,10 +637,7 @@ fn an_excess_payment_is_a_question_for_as_long_as_it_may_repeat_another() {
 fn a_refund_before_the_payment_is_not_due_while_it_waits_in_an_issue() {
     // An operator has booked a payment of 20 for the order of 30.
     let mut ledger = ledger("");
-    ledger.add_booked_by_hand([BookedByHand::Payment {
-        amount: 20.into(),
-        paid_at: None,
-    }]);
+    ledger.book_payment_by_hand(20.into(), model::time::Timestamp::default());
 
     for (refund, is_before_payment, due) in [
         (10, true, None),

@@ -14,7 +14,7 @@ use model::time::is_impossible;
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::id::TenantId;
 use order_service::orders::rows::order::{self, OrderRow};
-use order_service::orders::rows::refund;
+use order_service::orders::rows::{correction, refund};
 use order_service::orders::stored_ledger;
 use rust_decimal::Decimal;
 
@@ -172,7 +172,7 @@ fn taxed_country(order: &Order) -> Option<&str> {
     tax::charged_country(order, if is_within_eu { named } else { None })
 }
 
-/// The date of each of the ledger's refunds. One that was booked by hand has the order's.
+/// The date of each of the ledger's refunds.
 fn refund_dates(
     db: &mut Db,
     tenant_id: &TenantId,
@@ -381,7 +381,8 @@ fn money(
     for (refund, at) in ledger.refunds().iter().zip(refunded_at) {
         entries.push(entry(*at, -refund.moved(), method.clone()));
     }
-    for (reversed, at) in ledger.reversals().iter().zip(row.reversal_dates()?) {
+    let reversed_at = correction::reversal_dates(db, tenant_id, row)?;
+    for (reversed, at) in ledger.reversals().iter().zip(reversed_at) {
         entries.push(entry(at, -reversed.reversal.amount, method.clone()));
     }
     Ok(entries)

@@ -29,11 +29,13 @@ impl InboxPlanner<'_> {
     /// order. Such a sale stays as it is, unless a new refund arrives.
     pub(super) fn was_taken_for_return(&self, ours: &OurOrder) -> bool {
         let current = &self.facts.current;
+        let mut refunds = ours.ledger.refunds().iter();
+        let last_sent = refunds.rfind(|entry| entry.id.is_some());
 
         current.completed
             && current.stage == Stage::Refunded
             && ours.ledger.state() == OrderState::Confirmed
-            && ours.has_refunds_without_split
+            && last_sent.is_some_and(|entry| entry.split.is_inferred)
             && self.unrecorded_refunds(ours).is_zero()
     }
 

@@ -11,7 +11,7 @@ use model::order::Order;
 use model::refund::ReturnedVia;
 use order_service::db;
 use order_service::issues::{Issue, IssueCode, IssueState, OrderForm, refund_subject};
-use order_service::orders::rows::order::booked_by_hand::{
+use order_service::orders::rows::manual_booking::{
     ManualBooking, ManualKind, ManualLine, subject_of_deletion,
 };
 use rust_decimal::Decimal;
@@ -71,7 +71,7 @@ impl<'a> InboxPlanner<'a> {
 
         self.keep_issues_of_withdrawn_refunds(ours);
         for booking in &ours.manual_bookings {
-            if booking.is_standing_refund(&ours.manual_bookings) {
+            if booking.kind != ManualKind::Payment && !booking.is_withdrawn {
                 self.report_if_deleted(ours, booking);
             }
         }
@@ -91,7 +91,7 @@ impl<'a> InboxPlanner<'a> {
             self.follow_refunds_of_deleted_order(ours, &mut pending);
         } else {
             for id in self.refunds_no_longer_listed(ours) {
-                self.withdraw_deleted_refund(ours, id);
+                self.withdraw_deleted_refund(id);
             }
             self.report_deleted_refunds_before_payment(ours);
         }
@@ -369,14 +369,9 @@ impl<'a> InboxPlanner<'a> {
 
     /// Withdraws a recorded refund that the shop's order no longer lists, once the shop's API has
     /// confirmed that it is deleted. Raises an issue if that is not possible.
-    fn withdraw_deleted_refund(&mut self, ours: &OurOrder, id: &str) {
+    fn withdraw_deleted_refund(&mut self, id: &str) {
         let shop = &self.facts.shop;
         let deleted = Issue::refund_deleted(&shop.channel, &self.facts.event.external_order_id, id);
-
-        if ours.is_refund_booked_by_hand(&deleted.subject) {
-            self.keep_issues_where(|issue, _| issue.is(&deleted));
-            return;
-        }
 
         if !shop.has_api || self.is_refund_left_to_operator(&deleted.subject) {
             self.raise(deleted);
@@ -662,8 +657,8 @@ impl<'a> InboxPlanner<'a> {
         body
     }
 
-    /// An issue about one refund. If the refund is readable, the issue stores its amount, its lines
-    /// and whether it came before the payment. The ledger needs those if an operator books the refund
+    /// An issue about one refund. If the refund is readable, the issue stores its amount, date and
+    /// lines, and whether it came before the payment. The ledger needs those if an operator books the refund
     /// by hand.
     fn refund_issue(
         &self,
@@ -684,6 +679,7 @@ impl<'a> InboxPlanner<'a> {
             None => true,
         };
         issue.params.before_payment = ours.ledger.paid().is_zero() && precedes_shop_payment;
+        issue.params.refunded_at = refund.refunded_at;
         issue.params.return_confirmed = matches!(
             refund.returned_via,
             None | Some(ReturnedVia::Gateway | ReturnedVia::Bank)
@@ -694,7 +690,6 @@ impl<'a> InboxPlanner<'a> {
                 line_id: line.line_id.clone(),
                 qty: line.qty.to_string(),
                 amount: line.amount.to_string(),
-                returned: None,
             });
         }
 

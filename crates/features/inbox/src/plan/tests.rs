@@ -72,7 +72,6 @@ fn in_sync() -> InboxFacts {
         shipped_at: None,
         corrected_at: None,
         has_corrected_address: false,
-        has_refunds_without_split: false,
         manual_bookings: Vec::new(),
     };
     let key_retention = Duration::from_hours(1_000);
@@ -280,10 +279,11 @@ impl InboxFacts {
                 subject: subject.to_owned(),
                 amount: None,
                 currency: None,
-                paid_at: None,
+                at: at(1),
                 lines: Vec::new(),
                 return_confirmed: false,
                 unreturned: None,
+                is_withdrawn: false,
             });
         })
     }
@@ -693,7 +693,7 @@ fn refunds() {
         ("booked by hand, and hidden in the trash", by_hand(in_sync()).deleted(), "!order_deleted"),
         ("its deletion is confirmed only once", reported(in_sync()).api(), "!refund_deleted"),
         ("it is listed again", reported(refunded()), ""),
-        ("its deletion is booked too", by_hand(in_sync()).booked_by_hand(ManualKind::RefundDeletion, &deletion), ""),
+        ("its deletion is booked too", by_hand(in_sync()).here(|ours| ours.manual_bookings[0].is_withdrawn = true), ""),
     ]);
 }
 

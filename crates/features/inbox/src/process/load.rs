@@ -12,6 +12,7 @@ use order_service::connections::shop::snapshots::{self, ShopOrder};
 use order_service::connections::shop::{OrderKey, Shop};
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::issues;
+use order_service::orders::rows::manual_booking;
 use order_service::orders::rows::order::{self, OrderRow};
 use order_service::orders::rows::{refund, shipment};
 use order_service::orders::stored_ledger;
@@ -272,7 +273,7 @@ fn load_our_order(
     let refund_rows = refund::of_order(db, &key.tenant_id, &row.order_id)?;
     let shipment_rows = shipment::of_orders(db, &key.tenant_id, &[&row.order_id])?;
 
-    let has_refunds_without_split = refund_rows.iter().any(|refund| refund.split.is_none());
+    let by_hand = manual_booking::of_order(db, &key.tenant_id, &row)?;
 
     // The inbox submits its commands as a client that is named after the shop's channel.
     let refunds = refund_rows.into_iter().filter_map(|refund| {
@@ -297,8 +298,7 @@ fn load_our_order(
         erased: row.erased_at.is_some(),
         version: row.version,
         refunds: refunds.collect(),
-        manual_bookings: row.manual_bookings()?,
-        has_refunds_without_split,
+        manual_bookings: by_hand.into_iter().map(|stored| stored.booking).collect(),
         created_at: row.created_at,
         shipped_at,
         corrected_at: past_commands::corrected_at(db, key, &row, &edits)?,
