@@ -67,8 +67,7 @@ async fn the_price_of_whole_units_is_credited_at_their_rate_and_asked_about(worl
         (&["21.40"][..], "2 0 21.4", true),
         (&["23.80"], "1 0 23.8", true),
         (&["26.75"], "2 0 21.4, 3 0 5.35", true),
-        // A mug and a book have different rates.
-        (&["33.30"], "", true),
+        (&["33.30"], "2 0 21.4, 1 0 11.9", true),
         // The only such book is credited already.
         (&["21.40", "21.40"], "", true),
         (&["15.00"], "", false),
@@ -100,6 +99,47 @@ async fn an_amount_that_is_a_price_at_two_rates_is_spread_and_stops_no_goods(wor
     assert_eq!(credited(&world, 1001), "");
     assert!(has_only(&world, "refunded_goods_open"));
     assert_eq!(world.count("orders WHERE held OR on_hold"), 0);
+}
+
+#[db_test(either)]
+async fn shipping_counts_among_the_prices(world: World) {
+    let api = Scripted::<Api>::start();
+    let shop = connect(&world, &api);
+
+    for (id, (amount, lines, is_asked)) in (1..).zip([
+        ("38.08", "1 0 35.7, 4 0 2.38", true),
+        ("23.78", "2 0 21.4, 4 0 2.38", true),
+        ("2.38", "4 0 2.38", false),
+    ]) {
+        let mut order = sold(8, &[amount]);
+        order["id"] = json!(id);
+        order["shipping_lines"] = json!([
+            {"id": 4, "method_title": "Parcel", "total": "2.00", "taxes": [{"id": 1, "total": "0.38"}]},
+        ]);
+        (order["total"], order["total_tax"]) = (json!("64.83"), json!("7.83"));
+        send_with_api(&world, &api, &shop, &order).await;
+
+        assert_eq!(credited(&world, id), lines, "{amount}");
+        assert_eq!(codes(&world).len(), usize::from(is_asked), "{amount}");
+        close_all(&world);
+    }
+}
+
+#[db_test(either)]
+async fn an_order_with_too_many_combinations_gets_a_spread_credit(world: World) {
+    let api = Scripted::<Api>::start();
+    let shop = connect(&world, &api);
+    let line = |id: u32, net: &str, tax: &str| json!({"id": id, "name": "A", "sku": "A", "quantity": 1_000_000, "total": net, "taxes": [{"id": id, "total": tax}]});
+    let mut order = sold(8, &["1190000.00"]);
+    order["line_items"] = json!([
+        line(1, "10000000.00", "1900000.00"),
+        line(2, "20000000.00", "1400000.00")
+    ]);
+    (order["total"], order["total_tax"]) = (json!("33300000.00"), json!("3300000.00"));
+
+    send_with_api(&world, &api, &shop, &order).await;
+    assert_eq!(credited(&world, 1001), "");
+    assert!(has_only(&world, "refunded_goods_open"));
 }
 
 #[db_test(either)]

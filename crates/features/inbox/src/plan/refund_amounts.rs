@@ -1,57 +1,77 @@
 //! Refunds without lines, such as those that begin in a payment provider's dashboard.
 //!
 //! Such a refund is only an amount, so it's compared with the prices in its order. An order has mugs
-//! at 19 % and a book for 21.40 at 7 %. A refund of 21.40 is credited at 7 %. It stops no goods,
-//! because it could be goodwill, but an operator is asked if the book hasn't shipped.
+//! and shipping at 19 %, and a book for 21.40 at 7 %. A refund of 21.40 is credited at 7 %, and one
+//! of the mugs' price plus the shipping at 19 %. It stops no goods, because it could be goodwill,
+//! but an operator is asked if those goods haven't shipped.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use connector::shop::ShopRefund;
 use ledger::{Ledger, RefundEntry, tolerance};
-use model::order::{Order, OrderLine};
+use model::order::{LineKind, Order, OrderLine};
 use order_service::issues::{Issue, IssueCode, NextStep};
 use rust_decimal::Decimal;
 
 use super::{InboxCommand, InboxPlanner, OurOrder};
 
-/// The most sums of prices that are tried with the units of each further line.
-const MAX_SUMS: usize = 1_000;
+/// The most sums that one search tries.
+const MAX_STEPS: usize = 50_000;
 
 /// Order lines, each with a number of its units or with an amount.
 type Shares<'a> = Vec<(&'a OrderLine, Decimal)>;
 
 /// The lines to which a refund without lines belongs, each with its part of the amount. Empty unless
-/// the order has several tax rates, and the amount is the price of whole units at exactly one.
-pub(super) fn lines_at_one_rate<'a>(refund: &ShopRefund, ledger: &'a Ledger) -> Shares<'a> {
-    // A refund first returns what the customer has overpaid, which is no price of any units.
-    if !refund.lines.is_empty() || ledger.is_overpaid() {
+/// the order has several tax rates, and all whole units that cost this amount have the same tax.
+pub(super) fn lines_of_amount<'a>(refund: &ShopRefund, ledger: &'a Ledger) -> Shares<'a> {
+    // A refund first returns what the customer has overpaid, which is no price of any units. The
+    // final refund takes back whatever tax is left.
+    let is_final = ledger
+        .balance()
+        .with_refund(refund.amount)
+        .is_fully_refunded();
+    if !refund.lines.is_empty() || ledger.is_overpaid() || is_final {
         return Vec::new();
     }
 
     let order = ledger.order();
-    let mut charged = order
-        .items
-        .iter()
-        .filter(|line| line.total != Some(Decimal::ZERO))
-        .map(rates);
-    let first = charged.next();
-    if charged.all(|other| Some(other) == first) {
+    let mut by_rate: BTreeMap<Vec<Decimal>, Shares<'_>> = BTreeMap::new();
+    for line in &order.items {
+        if line.line_id.is_some() && line.total != Some(Decimal::ZERO) {
+            let units = uncredited_units(line, ledger);
+            by_rate.entry(rates(line)).or_default().push((line, units));
+        }
+    }
+    if by_rate.len() < 2 {
         return Vec::new();
     }
 
-    let mut by_rate: BTreeMap<Vec<Decimal>, Shares<'_>> = BTreeMap::new();
-    for (line, _) in ledger.goods().filter(|(line, _)| line.line_id.is_some()) {
-        let units = uncredited_units(line, ledger);
-        by_rate.entry(rates(line)).or_default().push((line, units));
+    let groups: Vec<Shares<'_>> = by_rate.into_values().collect();
+    let matches = priced_at(refund.amount, &groups, order).unwrap_or_default();
+    let Some(first) = matches.first() else {
+        return Vec::new();
+    };
+
+    let rounding = tolerance::refund_of_goods(order.minor_unit());
+    let has_same_tax = |other: &Vec<Shares<'_>>| {
+        let mut by_rate = first.iter().zip(other);
+        by_rate.all(|(one, other)| (sum(one) - sum(other)).abs() <= rounding)
+    };
+    if !matches.iter().all(has_same_tax) {
+        return Vec::new();
     }
 
-    let mut matches = by_rate
-        .values()
-        .filter_map(|units| priced_at(refund.amount, units, order));
-    match (matches.next(), matches.next()) {
-        (Some(only), None) => only,
-        _ => Vec::new(),
+    let mut shares = first.concat();
+    let rest = refund.amount - sum(&shares);
+    if let Some((_, amount)) = shares.last_mut() {
+        *amount += rest;
     }
+    shares
+}
+
+fn sum(shares: &Shares<'_>) -> Decimal {
+    shares.iter().map(|(_, amount)| amount).sum()
 }
 
 /// The rates at which a line is taxed.
@@ -76,50 +96,71 @@ fn uncredited_units(line: &OrderLine, ledger: &Ledger) -> Decimal {
     left.checked_div(price).unwrap_or_default() * line.qty
 }
 
-/// Finds whole units among the `available` ones whose price is `amount`. Returns their lines, with
-/// amounts that add up to exactly that.
+/// Every way to divide `amount` among the `groups` of available units, so that each group's part is
+/// the price of whole units. Each way has those prices by group. `None` if there are too many to try.
 fn priced_at<'a>(
     amount: Decimal,
-    available: &[(&'a OrderLine, Decimal)],
+    groups: &[Shares<'a>],
     order: &Order,
-) -> Option<Shares<'a>> {
+) -> Option<Vec<Vec<Shares<'a>>>> {
     let rounding = tolerance::refund_of_goods(order.minor_unit());
-    let mut sums: BTreeMap<Decimal, Shares<'a>> = BTreeMap::from([(Decimal::ZERO, Vec::new())]);
+    let highest = amount + rounding;
+    let mut steps = 0..MAX_STEPS;
+
+    let mut ways = vec![(Decimal::ZERO, Vec::new())];
+    for (index, units) in groups.iter().enumerate() {
+        let prices = prices_up_to(highest, units, order, &mut steps)?;
+        let is_last = index + 1 == groups.len();
+        let lowest = if is_last {
+            amount - rounding
+        } else {
+            Decimal::ZERO
+        };
+
+        let mut longer = Vec::new();
+        for (so_far, way) in &ways {
+            for (price, shares) in prices.range(lowest - so_far..=highest - so_far) {
+                steps.next()?;
+                longer.push((so_far + price, [way, std::slice::from_ref(shares)].concat()));
+            }
+        }
+        ways = longer;
+    }
+
+    Some(ways.into_iter().map(|(_, way)| way).collect())
+}
+
+/// Each price up to `highest` that some of the `available` units have, with one such choice of lines.
+/// `None` if that takes more than the `steps` that are left.
+fn prices_up_to<'a>(
+    highest: Decimal,
+    available: &Shares<'a>,
+    order: &Order,
+    steps: &mut Range<usize>,
+) -> Option<BTreeMap<Decimal, Shares<'a>>> {
+    let mut prices = BTreeMap::from([(Decimal::ZERO, Vec::new())]);
 
     for &(line, units) in available {
-        let price_of = |count: Decimal| order.price_of(line, count).unwrap_or_default();
-        let whole_price = price_of(line.qty);
-        if whole_price <= Decimal::ZERO {
-            continue;
-        }
+        let mut further = BTreeMap::new();
+        for count in (1_u32..)
+            .map(Decimal::from)
+            .take_while(|count| *count <= units)
+        {
+            let price = order.price_of(line, count).unwrap_or_default();
+            if price <= Decimal::ZERO || price > highest {
+                break;
+            }
 
-        for (sum, shares) in &sums {
-            let rest = amount - sum;
-            let Some(count) = (rest / whole_price).checked_mul(line.qty) else {
-                continue;
-            };
-            let count = count.round();
-            if count >= Decimal::ONE && count <= units && (price_of(count) - rest).abs() <= rounding
-            {
-                return Some([&shares[..], &[(line, rest)]].concat());
+            for (sum, shares) in prices.range(..=highest - price) {
+                steps.next()?;
+                if !prices.contains_key(&(sum + price)) {
+                    further.insert(sum + price, [&shares[..], &[(line, price)]].concat());
+                }
             }
         }
-
-        let mut further = Vec::new();
-        for (sum, shares) in &sums {
-            let mut count = Decimal::ONE;
-            while count <= units
-                && sums.len() + further.len() < MAX_SUMS
-                && sum + price_of(count) < amount
-            {
-                let price = price_of(count);
-                further.push((sum + price, [&shares[..], &[(line, price)]].concat()));
-                count += Decimal::ONE;
-            }
-        }
-        sums.extend(further);
+        prices.extend(further);
     }
-    None
+    Some(prices)
 }
 
 impl InboxPlanner<'_> {
@@ -189,8 +230,16 @@ impl InboxPlanner<'_> {
             .filter(|(_, units)| !units.is_zero())
             .collect();
 
-        if self.facts.shop.has_api {
-            return priced_at(entry.credited(), &unshipped, order).is_some();
+        if self.facts.shop.has_api && !unshipped.is_empty() {
+            // Shipping and fees may be refunded along with the goods.
+            let charges = order
+                .items
+                .iter()
+                .filter(|line| line.kind != LineKind::Product);
+            let groups = [charges.map(|line| (line, line.qty)).collect(), unshipped];
+
+            let matches = priced_at(entry.credited(), &groups, order);
+            return matches.is_none_or(|ways| ways.iter().any(|way| !way[1].is_empty()));
         }
 
         // Without an API no refund has lines, so this one may name goods among other things.

@@ -625,7 +625,7 @@ impl<'a> InboxPlanner<'a> {
             })
             .collect();
 
-        for (line, amount) in refund_amounts::lines_at_one_rate(refund, &ours.ledger) {
+        for (line, amount) in refund_amounts::lines_of_amount(refund, &ours.ledger) {
             items.push(json!({"lineId": line.line_id, "qty": "0", "amount": amount.to_string()}));
         }
 
