@@ -1,11 +1,10 @@
 //! Compares the tax of the ERP's documents with the tax in what the customer pays, rate by rate.
 //!
 //! An order has mugs for 30 at 19 % and a book for 20 at 7 %, and the shop refunds 5 without naming
-//! goods. That takes 3 off the mugs and 2 off the book, whereas 10 would be the price of a mug. But
-//! if the order is edited too, the refund may be meant for either, and the truth is a range.
+//! goods. That takes 3 off the mugs and 2 off the book, whereas 10 would be the price of a mug or of
+//! the shipping. But if the order is edited too, the refund may be meant for either, and the truth is a range.
 
-use super::super::generator::PRODUCTS;
-use super::super::shop::{Intake, Shop};
+use super::super::shop::{Intake, SHIPPING, Shop};
 use super::super::tax::Tax;
 use super::facts::SaleFacts;
 
@@ -92,21 +91,33 @@ fn exact_tax(shop: &Shop, credited: i64) -> Option<Tax> {
 
     // In cents, because a refund without goods is spread in proportion to what is left.
     let mut left = sold.map(|euros| 100 * euros);
-    let mut uncredited = PRODUCTS.map(|product| shop.ordered[product] * shop.prices[product]);
+    let mut uncredited = [shop.ordered[0], shop.ordered[1], 1];
+    let mut are_units_known = true;
     for refund in &shop.refunds {
         let amount = 100 * refund.amount;
 
-        let is_price_of = |product: &&usize| {
-            refund.amount % shop.prices[**product] == 0 && refund.amount <= uncredited[**product]
-        };
-        let priced: Vec<&usize> = PRODUCTS.iter().filter(is_price_of).collect();
-        // A client of the API says itself which goods it means.
-        let is_inferred = shop.intake == Intake::Inbox && priced.len() == 1;
-        let only_priced = is_inferred.then(|| *priced[0]);
-
-        if let Some(product) = refund.named_piece().or(only_priced) {
-            uncredited[product] -= refund.amount;
+        if let Some(product) = refund.named_piece() {
+            uncredited[product] -= 1;
             left[product] -= amount;
+            continue;
+        }
+
+        // A client of the API says itself which goods it means.
+        let mut readings = Vec::new();
+        if shop.intake == Intake::Inbox {
+            if !are_units_known {
+                return None;
+            }
+            readings = units_that_cost(refund.amount, uncredited, shop);
+        }
+
+        if let Some(units @ [_, books, _]) = readings.first()
+            && readings.iter().all(|other| other[1] == *books)
+        {
+            let for_books = 100 * books * shop.prices[1];
+            left = [left[0] - (amount - for_books), left[1] - for_books];
+            uncredited = std::array::from_fn(|line| uncredited[line] - units[line]);
+            are_units_known = readings.len() == 1;
             continue;
         }
 
@@ -116,4 +127,19 @@ fn exact_tax(shop: &Shop, credited: i64) -> Option<Tax> {
     }
 
     Some(Tax::of(left).share(1, 100))
+}
+
+/// Each choice of mugs, books and shipping among the `available` ones that costs `euros`.
+fn units_that_cost(euros: i64, available: [i64; 3], shop: &Shop) -> Vec<[i64; 3]> {
+    let mut found = Vec::new();
+    for mugs in 0..=available[0].max(0) {
+        for books in 0..=available[1].max(0) {
+            for shipping in 0..=available[2] {
+                if mugs * shop.prices[0] + books * shop.prices[1] + shipping * SHIPPING == euros {
+                    found.push([mugs, books, shipping]);
+                }
+            }
+        }
+    }
+    found
 }
