@@ -52,7 +52,8 @@ pub(super) struct BalanceView {
     may_ship: bool,
     /// Why the goods can't ship, or `null` if they can. One of `cancelled` (including an attempted
     /// cancellation or an abandoned order), `refunded` (in full), `awaiting_payment`, `underpaid`
-    /// (the total increased after the order was paid in full), `payment_reversed` or `on_hold` (put
+    /// (the total increased after the order was paid in full), `payment_reversed`, `refund_in_doubt`
+    /// (a refund of goods may be a duplicate) or `on_hold` (put
     /// on hold in the shop after payment). Later versions may add values.
     #[schema(required)]
     stop_reason: Option<&'static str>,

@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 use super::cancel_order::cancel_as_refunded;
 use super::duplicate::Duplicate;
 use super::from_shop::Reportable;
-use super::{Command, Method, Spec, cause, contradictions, lock_order, rejected_money};
+use super::{Command, Method, Spec, author, cause, contradictions, lock_order, rejected_money};
 use crate::access::api_key::Scope;
 use crate::db::DbError;
 use crate::id::TenantId;
@@ -69,19 +69,9 @@ impl Command for CreateRefund {
         let tenant_id = &tx.request.tenant_id;
         let refund_id = new.refund_id(tenant_id, &order);
         let event = LedgerEvent::Refunded(refund_id.clone(), new.0.clone());
-        let update = Update::of_ledger(tx.db, tenant_id, &order, ledger, event.clone())?;
-        if !should_cancel(update.after()) {
-            return new.store(tx, &order, refund_id, &update);
-        }
+        let (order, ledger) = cancel_if_refunded(tx, order, ledger, &event)?;
+        let update = Update::of_ledger(tx.db, tenant_id, &order, ledger, event)?;
 
-        // The cancellation comes first, because it may withdraw all that is queued for the ERP.
-        cancel_as_refunded(tx, &order, update.before().clone())?;
-
-        let order = lock_order(tx, &order.order_id)?;
-        let Some(update) = Update::if_current(tx.db, tenant_id, &order, event)? else {
-            let bug = "a cancellation does not lower what can be refunded";
-            return Err(DbError::Bug(bug.to_owned()).into());
-        };
         new.store(tx, &order, refund_id, &update)
     }
 
@@ -137,17 +127,14 @@ impl NewRefund {
             document: self.0.to_json().to_string(),
             split: update
                 .after()
-                .refund(&refund_id)
+                .recorded_refund(&refund_id)
                 .map(|entry| entry.split.to_json().to_string()),
             created_at: tx.now,
             withdrawn_at: None,
         };
         refund::insert(tx.db, row)?;
 
-        let has_message = update.apply(tx.db, cause(tx))?;
-        if has_message && update.erp.ships_refunded_goods {
-            lifecycle::report_refunded_goods(tx.db, &tx.request.tenant_id, order, update.after())?;
-        }
+        let has_message = apply(tx, order, update)?;
 
         Ok(CommandOutput {
             status: 201,
@@ -249,6 +236,73 @@ impl NewRefund {
         }
         Ok(())
     }
+}
+
+/// Cancels a locked order if `event` is going to refund it in full. That comes first, because it may
+/// withdraw all that is queued for the ERP. Returns the order and its ledger as they are then.
+fn cancel_if_refunded(
+    tx: &mut Tx<'_>,
+    order: OrderRow,
+    ledger: Ledger,
+    event: &LedgerEvent,
+) -> Result<(OrderRow, Ledger), CommandError> {
+    if !ledger.apply(event).is_ok_and(|after| should_cancel(&after)) {
+        return Ok((order, ledger));
+    }
+    cancel_as_refunded(tx, &order, ledger)?;
+
+    let order = lock_order(tx, &order.order_id)?;
+    let ledger = stored_ledger::load(tx.db, &tx.request.tenant_id, &order)?;
+    Ok((order, ledger))
+}
+
+/// Applies the update about a stored refund, and returns whether a message was queued.
+fn apply(tx: &mut Tx<'_>, order: &OrderRow, update: &Update<'_>) -> Result<bool, DbError> {
+    update.store_correction(tx.db, author(tx))?;
+    let has_message = update.apply(tx.db, cause(tx))?;
+
+    if has_message && update.erp.ships_refunded_goods {
+        lifecycle::report_refunded_goods(tx.db, &tx.request.tenant_id, order, update.after())?;
+    }
+    Ok(has_message)
+}
+
+/// Applies a [`LedgerEvent::RefundCompared`] to a locked order. A refund that counts from now on has
+/// the effects of a new one. Returns whether a message was queued.
+pub(super) fn compare(
+    tx: &mut Tx<'_>,
+    order: OrderRow,
+    event: LedgerEvent,
+) -> Result<bool, CommandError> {
+    let tenant_id = &tx.request.tenant_id;
+    let ledger = stored_ledger::load(tx.db, tenant_id, &order)?;
+
+    let (order, ledger) = cancel_if_refunded(tx, order, ledger, &event)?;
+    let update = Update::of_ledger(tx.db, tenant_id, &order, ledger, event)?;
+    let has_message = apply(tx, &order, &update)?;
+
+    if let LedgerEvent::RefundCompared { key, .. } = update.event()
+        && let Some(returned) = update.after().return_shown_by(key)
+    {
+        let order = lock_order(tx, &order.order_id)?;
+        return Ok(compare(tx, order, returned)? || has_message);
+    }
+    Ok(has_message)
+}
+
+/// Counts the repeat of a refund that has just been withdrawn, if it has one. Returns whether a
+/// message was queued.
+pub(super) fn count_successor(
+    tx: &mut Tx<'_>,
+    ledger: &Ledger,
+    order: &OrderRow,
+) -> Result<bool, CommandError> {
+    let Some(event) = ledger.succession() else {
+        return Ok(false);
+    };
+
+    let order = lock_order(tx, &order.order_id)?;
+    compare(tx, order, event)
 }
 
 /// Whether a refund that leaves this ledger ends its order. A cancellation that is on its way, or

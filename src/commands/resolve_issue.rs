@@ -4,6 +4,7 @@
 use model::body::{Body, Text, Violations, code};
 use model::json::Json;
 
+use super::create_refund::{compare, count_successor};
 use super::reverse_payment::take_back;
 use super::{Command, Method, Spec, audit_order, author, cause, lock_order, record_decision};
 use crate::access::api_key::Scope;
@@ -320,6 +321,9 @@ impl ResolveIssue {
 
         let has_message = match update {
             Some(update) if answer == Answer::OnlyOnce => take_back(tx, &order, &update)?,
+            Some(update) if question.issue.code == IssueCode::RefundMayBeDuplicate => {
+                compare(tx, order.clone(), update.event().clone())?
+            }
             Some(update) => {
                 update.store_correction(tx.db, author(tx))?;
                 update.apply(tx.db, cause(tx))?
@@ -394,5 +398,5 @@ fn follow_decision(
     of_erp::update(tx.db, tenant_id, order, |issues| {
         decision::review(issues, &ledger, erp);
     })?;
-    Ok(false)
+    count_successor(tx, &ledger, order)
 }

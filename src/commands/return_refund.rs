@@ -80,7 +80,7 @@ impl Command for ReturnRefund {
 
         // The ledger lacks a refund that is withdrawn.
         let ledger = stored_ledger::load(tx.db, tenant_id, &order)?;
-        if ledger.refund(&self.refund_id).is_none() {
+        if ledger.recorded_refund(&self.refund_id).is_none() {
             return Err(no_such_refund().into());
         }
 

@@ -7,7 +7,7 @@ use ledger::{LedgerEvent, OrderState};
 use model::body::{Body, Empty, Text};
 use model::order::id::ORDER_ID;
 
-use super::create_refund::refund_path;
+use super::create_refund::{count_successor, refund_path};
 use super::{Command, Method, Spec, cause, lock_order, order_output};
 use crate::access::api_key::Scope;
 use crate::id::OrderId;
@@ -53,7 +53,7 @@ impl Command for WithdrawRefund {
         // The row was read before the lock, so only the ledger shows whether the refund still stands.
         let order = lock_order(tx, &row.order_id)?;
         let ledger = stored_ledger::load(tx.db, tenant_id, &order)?;
-        if ledger.refund(&row.refund_id).is_none() {
+        if ledger.recorded_refund(&row.refund_id).is_none() {
             let detail = "The refund was already withdrawn with a different idempotency key.";
             let problem = Problem::about_order(Code::RefundAlreadyWithdrawn, detail, &row.order_id);
             return Err(problem.into());
@@ -128,7 +128,8 @@ fn withdraw(tx: &mut Tx<'_>, order: &OrderRow, row: &RefundRow) -> Result<bool, 
     let update = Update::new(tx.db, tenant_id, order, event)?;
 
     refund::withdraw(tx.db, &row.tenant_id, &row.refund_id, tx.now)?;
-    let erp_never_got_it = lifecycle::withdraw_unsent_refund(tx, row)?
+    let erp_never_got_it = update.before().refund(&row.refund_id).is_none()
+        || lifecycle::withdraw_unsent_refund(tx, row)?
         || lifecycle::was_never_exported(tx.db, tenant_id, order)?;
 
     let has_message = update.apply(tx.db, cause(tx))?;
@@ -146,5 +147,5 @@ fn withdraw(tx: &mut Tx<'_>, order: &OrderRow, row: &RefundRow) -> Result<bool, 
         of_erp::update(tx.db, tenant_id, order, |issues| issues.raise(issue))?;
     }
 
-    Ok(has_message)
+    Ok(count_successor(tx, update.after(), order)? || has_message)
 }

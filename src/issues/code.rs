@@ -656,6 +656,19 @@ issue_codes! {
         forms: &[OrderForm::Reversal],
     }
 
+    /// A question: is a refund the same money as an earlier one that bypassed the gateway?
+    RefundMayBeDuplicate = "refund_may_be_duplicate" {
+        owner: Owner::Ledger,
+        closing: Closing::Permanent,
+        urgency: Urgency::Alert,
+        heading: heading::REFUND,
+        problem: "The shop's refund {value}{amount} has the same amount as an earlier refund, so \
+                  it hasn't been credited yet.",
+        advice: "Check with your bank or payment provider. Are both the same money, or did the \
+                 customer receive both?",
+        answers: &[Answer::SameMoney, Answer::SeparateMoney],
+    }
+
     /// A question: is a refund that bypassed the gateway the same money as a reversal?
     RefundMayBeReversal = "refund_may_be_reversal" {
         owner: Owner::Ledger,
@@ -676,8 +689,7 @@ issue_codes! {
         heading: heading::REFUND,
         problem: "Refund {value}{amount} hasn't been paid to the customer.",
         advice: "Return the money by bank transfer or in the payment provider's dashboard, then \
-                 choose how it was returned. Don't create a second refund in the shop, because \
-                 that would be credited too.",
+                 choose how it was returned. Don't create a second refund in the shop.",
         answers: &[Answer::Dashboard, Answer::Bank, Answer::NeverReturned],
         flags: &[Flag::MayReturnMoney],
     }

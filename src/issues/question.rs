@@ -17,9 +17,9 @@ model::token_enum! {
         NotReturned = "none",
         /// The refund's money is never going to go back, for example because of a voucher.
         NeverReturned = "never",
-        /// The refund only records the reversal in the shop.
+        /// The refund only records a reversal or an earlier refund in the shop.
         SameMoney = "same_money",
-        /// The customer has got both the refund and the reversal.
+        /// The customer has got the money of both.
         SeparateMoney = "separate_money",
         /// The excess payment has really arrived, so the customer is to get the excess back.
         Twice = "twice",

@@ -36,7 +36,8 @@ pub struct OrderDecision {
     pub message: Option<MessageType>,
     /// Whether that message lets goods ship that were held back.
     pub releases_hold: bool,
-    /// Whether the event stops the goods, and its message cannot say so. A second message must.
+    /// Whether the event stops or releases the goods, and its message cannot say so. A second
+    /// message must.
     pub needs_hold_message: bool,
     /// The issue that asks an operator to make a change which this kind of ERP cannot be sent.
     pub by_hand: Option<Issue>,
@@ -81,11 +82,18 @@ pub fn decide(
     let is_payment = matches!(event, LedgerEvent::Paid(..) | LedgerEvent::Overpaid(..));
     let stop_has_begun = before.stop().is_none() && after.stop().is_some();
 
+    // The message of a refund releases no goods, except through its desired state.
+    let is_counted_now =
+        matches!(event, LedgerEvent::RefundCompared { key, .. } if after.refund(key).is_some());
+    let doubt_has_ended =
+        is_counted_now && before.stop() == Some(Stop::RefundInDoubt) && !erp.follows_desired_state;
+
     Ok(OrderDecision {
-        message: own_message(before, event, erp)
+        message: own_message(before, &after, event, erp)
             .or_else(|| message_of_new_state(before, &after, erp)),
         releases_hold: releases_hold(before, &after, erp),
-        needs_hold_message: is_payment && stop_has_begun && erp.can_stop_goods(),
+        needs_hold_message: ((is_payment && stop_has_begun) || doubt_has_ended)
+            && erp.can_stop_goods(),
         by_hand: change_by_hand(before, &after, event, erp)
             .or_else(|| money_issues::payout_by_hand(before, &after, event, erp)),
         ledger: after,
@@ -94,7 +102,12 @@ pub fn decide(
 
 /// The message that announces the event itself. `None` if the event has none, or if the ERP does not
 /// accept that type of message.
-fn own_message(before: &Ledger, event: &LedgerEvent, erp: Capabilities) -> Option<MessageType> {
+fn own_message(
+    before: &Ledger,
+    after: &Ledger,
+    event: &LedgerEvent,
+    erp: Capabilities,
+) -> Option<MessageType> {
     match event {
         // The ERP has no sale for the order yet, so the whole order is exported.
         LedgerEvent::Replaced(_)
@@ -124,10 +137,18 @@ fn own_message(before: &Ledger, event: &LedgerEvent, erp: Capabilities) -> Optio
             let is_sent = erp.reverses_payments && payment.id.is_some();
             is_sent.then_some(MessageType::PaymentReversed)
         }
-        LedgerEvent::Refunded(..) => Some(MessageType::RefundCreated),
-        LedgerEvent::RefundDeleted(_) => erp
-            .withdraws_refunds
-            .then_some(MessageType::RefundWithdrawn),
+        // The ERP hears of a refund when it begins to count.
+        LedgerEvent::Refunded(key, _) | LedgerEvent::RefundCompared { key, .. } => {
+            if after.refund(key).is_some() {
+                return Some(MessageType::RefundCreated);
+            }
+            let has_other_goods = !before.goods().eq(after.goods());
+            (has_other_goods && erp.amends).then_some(MessageType::OrderAmended)
+        }
+        LedgerEvent::RefundDeleted(id) => {
+            let is_sent = erp.withdraws_refunds && before.refund(id).is_some();
+            is_sent.then_some(MessageType::RefundWithdrawn)
+        }
 
         // These events matter to the ERP only if they change whether the order may ship.
         LedgerEvent::Held(_)
@@ -243,6 +264,18 @@ fn change_by_hand(
         && !erp.ships_refunded_goods
     {
         changes.extend(change_of_goods_to_ship(line_id, before, after));
+    }
+
+    // The ERP has got the original refund without the pieces that its repeat names.
+    if let LedgerEvent::RefundCompared {
+        key,
+        is_same_money: true,
+    } = event
+        && let Some(repeat) = after.recorded_refund(key)
+    {
+        let items = repeat.refund.items.iter();
+        changes
+            .extend(items.filter_map(|item| change_of_goods_to_ship(&item.line_id, before, after)));
     }
 
     if changes.is_empty() {
@@ -405,21 +438,23 @@ pub fn is_of_lines(change: &OrderChange) -> bool {
 pub(crate) fn check_repayment(issues: &mut IssueList, event: &LedgerEvent, ledger: &Ledger) {
     const CODE: IssueCode = IssueCode::PaidNotRefunded;
 
-    let LedgerEvent::Refunded(refund_id, refund) = event else {
+    let (LedgerEvent::Refunded(refund_id, _) | LedgerEvent::RefundCompared { key: refund_id, .. }) =
+        event
+    else {
+        return;
+    };
+    let Some(entry) = ledger.refund(refund_id) else {
         return;
     };
 
     // An operator answers the question by recording the money that was returned outside the shop.
-    let is_from_shop = refund.external_refund_id.is_some();
+    let is_from_shop = entry.refund.external_refund_id.is_some();
     if !is_from_shop {
         issues.end(|issue| issue.code == CODE && issue.subject == UNCONFIRMED);
         return;
     }
 
-    let repaid = match ledger.refund(refund_id) {
-        Some(entry) => entry.split.repaid,
-        None => Decimal::ZERO,
-    };
+    let repaid = entry.split.repaid;
     if repaid.is_zero() {
         return;
     }
@@ -725,7 +760,10 @@ fn refund_due(issues: &IssueList, ledger: &Ledger) -> Option<Issue> {
 
     // Nor money that the customer may have got back already.
     if unrecorded_money::may_have_gone_back(issues)
-        || issues.has_open(&[IssueCode::RefundMayBeDiscount])
+        || issues.has_open(&[
+            IssueCode::RefundMayBeDiscount,
+            IssueCode::RefundMayBeDuplicate,
+        ])
     {
         return None;
     }
@@ -868,7 +906,11 @@ fn goods_stopped(issues: &IssueList, ledger: &Ledger, erp: Capabilities) -> Opti
 
             "it is fully refunded"
         }
-        Stop::Cancelled | Stop::AwaitingPayment | Stop::Underpaid | Stop::PaymentReversed => {
+        Stop::Cancelled
+        | Stop::AwaitingPayment
+        | Stop::Underpaid
+        | Stop::PaymentReversed
+        | Stop::RefundInDoubt => {
             return None;
         }
     };

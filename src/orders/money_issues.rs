@@ -143,6 +143,10 @@ pub(super) fn review(issues: &mut IssueList, ledger: &Ledger, about_goods: &str)
         issues.set(IssueCode::PaymentInDoubt, None);
     }
 
+    issues.replace(
+        &[IssueCode::RefundMayBeDuplicate],
+        may_be_duplicates(ledger, about_goods),
+    );
     issues.replace(&[IssueCode::RefundMayBeReversal], may_be_reversals(ledger));
     let asks_for_same_money = issues.has_open(&[IssueCode::RefundMayBeReversal]);
 
@@ -206,6 +210,31 @@ fn payment_reversed(ledger: &Ledger, about_goods: &str) -> Option<Issue> {
     }
 
     Some(issue)
+}
+
+/// A question for each refund that may [repeat](Ledger::repeats) an earlier one.
+fn may_be_duplicates(ledger: &Ledger, about_goods: &str) -> Vec<Issue> {
+    let mut questions = Vec::new();
+
+    for repeat in ledger.repeats().iter().filter(|one| one.is_in_doubt()) {
+        let Some(original) = ledger.original_of(repeat) else {
+            continue;
+        };
+        let mut detail = match (&original.booking, &original.refund.external_refund_id) {
+            (Some(_), _) => "That refund was booked by hand.".to_owned(),
+            (None, Some(id)) => format!("That is refund {id}, which bypassed the payment gateway."),
+            (None, None) => "That money was recorded as returned outside the shop.".to_owned(),
+        };
+        if ledger.stop() == Some(Stop::RefundInDoubt) {
+            detail = format!("{detail} {about_goods}");
+        }
+
+        let code = IssueCode::RefundMayBeDuplicate;
+        let question = about_refund(code, repeat, repeat.refund.amount, ledger);
+        questions.extend(question.map(|question| question.detail(&detail)));
+    }
+
+    questions
 }
 
 /// A question for each refund that may only record a reversal in the shop.
@@ -466,7 +495,7 @@ mod tests {
         ] {
             ledger = ledger.apply(&event).unwrap();
         }
-        assert_snapshot!(not_returned(&ledger)[0].text(), @"Refund r (100.00 EUR) hasn't been paid to the customer. Return the money by bank transfer or in the payment provider's dashboard, then choose how it was returned. Don't create a second refund in the shop, because that would be credited too.");
+        assert_snapshot!(not_returned(&ledger)[0].text(), @"Refund r (100.00 EUR) hasn't been paid to the customer. Return the money by bank transfer or in the payment provider's dashboard, then choose how it was returned. Don't create a second refund in the shop.");
 
         let payment = ReversedPayment {
             id: Some("first".to_owned()),
@@ -478,6 +507,6 @@ mod tests {
         for event in [chargeback, paid("won")] {
             ledger = ledger.apply(&event).unwrap();
         }
-        assert_snapshot!(not_returned(&ledger)[0].text(), @"Refund r (100.00 EUR) hasn't been paid to the customer. If this refund only records a chargeback that you've since recovered, don't return anything, and delete the refund in the shop. Otherwise, do the following. Return the money by bank transfer or in the payment provider's dashboard, then choose how it was returned. Don't create a second refund in the shop, because that would be credited too.");
+        assert_snapshot!(not_returned(&ledger)[0].text(), @"Refund r (100.00 EUR) hasn't been paid to the customer. If this refund only records a chargeback that you've since recovered, don't return anything, and delete the refund in the shop. Otherwise, do the following. Return the money by bank transfer or in the payment provider's dashboard, then choose how it was returned. Don't create a second refund in the shop.");
     }
 }

@@ -12,6 +12,12 @@ use crate::issues::{Answer, Issue, IssueCode, IssueList};
 #[must_use]
 pub fn event_of_answer(question: &Issue, answer: Answer) -> Option<LedgerEvent> {
     match answer {
+        _ if question.code == IssueCode::RefundMayBeDuplicate => {
+            Some(LedgerEvent::RefundCompared {
+                key: question.subject.clone(),
+                is_same_money: answer == Answer::SameMoney,
+            })
+        }
         Answer::Dashboard => Some(refund_returned(question, ReturnedVia::Dashboard)),
         Answer::Bank => Some(refund_returned(question, ReturnedVia::Bank)),
         // If a refund only records a reversal, then the reversal alone has moved that money.

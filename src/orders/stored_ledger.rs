@@ -145,8 +145,8 @@ fn rebuild(
     let by_hand = manual_booking::of_order(db, tenant_id, row)?;
     let paid_by_hand = counted_payment(&by_hand).and_then(|stored| stored.split.as_deref());
 
-    // Most orders have no refunds, and the sum in the row saves them a query.
-    let refunds = if refunded.is_zero() {
+    // Most orders have no refunds, and their row saves them a query. A repeat has a correction.
+    let refunds = if refunded.is_zero() && !row.has_corrections {
         Vec::new()
     } else {
         load_refunds(db, tenant_id, row, &by_hand)?
@@ -159,7 +159,7 @@ fn rebuild(
             CorrectionKind::Reversal => reversals.extend(stored.reversal()?),
             CorrectionKind::Withdrawal => withdrawn_payments.extend(stored.reversal()?),
             // The refund's own row has the latest answer.
-            CorrectionKind::Return => {}
+            CorrectionKind::Return | CorrectionKind::Repeat => {}
         }
     }
 
@@ -258,15 +258,16 @@ pub(super) fn save_splits(
 ) -> Result<(), DbError> {
     if before.paid_by_hand() == after.paid_by_hand()
         && after.refunds().starts_with(before.refunds())
+        && before.repeats() == after.repeats()
     {
         return Ok(());
     }
 
     for stored in refund::of_order(db, tenant_id, &row.order_id)? {
-        if let Some(entry) = after.refund(&stored.refund_id) {
+        if let Some(entry) = after.recorded_refund(&stored.refund_id) {
             refund::save_split(db, &stored, &entry.split)?;
 
-            let old = before.refund(&stored.refund_id);
+            let old = before.recorded_refund(&stored.refund_id);
             if old.is_some_and(|old| old.refund != entry.refund) {
                 refund::replace(db, &stored, &entry.refund)?;
             }

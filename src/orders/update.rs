@@ -202,7 +202,11 @@ impl<'a> Update<'a> {
                 payment,
                 released_order: releases_hold.then_some(order),
             }),
-            (LedgerEvent::Refunded(refund_id, _), _) => {
+            (
+                LedgerEvent::Refunded(refund_id, _)
+                | LedgerEvent::RefundCompared { key: refund_id, .. },
+                _,
+            ) => {
                 let refunds = after.refunds();
                 let (refund, earlier) = refunds.split_last().expect("the event has added it");
                 Ok(Notice::RefundCreated(RefundNotice {

@@ -14,6 +14,7 @@ mod connect;
 mod crashes;
 mod deposits;
 mod display;
+mod duplicate_refunds;
 mod failures;
 mod first_day;
 mod golden;

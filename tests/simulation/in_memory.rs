@@ -225,7 +225,9 @@ impl Service {
         }
 
         self.plant_bugs_in_issues();
-        Ok(())
+        self.ledger
+            .succession()
+            .map_or(Ok(()), |event| self.apply(&event))
     }
 
     /// The money of an event that the ledger has just accepted.
@@ -235,7 +237,9 @@ impl Service {
                 name: name.clone(),
                 amount: payment.amount,
             }),
-            LedgerEvent::Refunded(id, _) => Money::Refund(self.ledger.refund(id)?.clone().into()),
+            LedgerEvent::Refunded(id, _) | LedgerEvent::RefundCompared { key: id, .. } => {
+                Money::Refund(self.ledger.refund(id)?.clone().into())
+            }
             LedgerEvent::RefundDeleted(id) => Money::WithdrawnRefund(id.clone()),
             LedgerEvent::PaymentReversed(_, reversal) => Money::Reversal(reversal.clone()),
             _ => return None,
@@ -274,6 +278,16 @@ impl Service {
         self.mark_as_closed(question);
 
         if let Some(event) = questions::event_of_answer(question, answer) {
+            let ends_order = question.code == IssueCode::RefundMayBeDuplicate
+                && self.ledger.state().cancelled_by().is_none()
+                && self
+                    .ledger
+                    .apply(&event)
+                    .unwrap()
+                    .should_cancel_as_refunded(0.into());
+            if ends_order {
+                self.cancel(CancelledBy::Operator).unwrap();
+            }
             self.apply(&event).unwrap();
             return;
         }
@@ -473,6 +487,7 @@ impl Service {
             .ledger
             .refunds()
             .iter()
+            .chain(self.ledger.repeats())
             .filter_map(|entry| entry.refund.external_refund_id.clone());
         OurOrder {
             order_id: OrderId::from("1"),
@@ -506,8 +521,9 @@ impl Service {
                 self.apply(&LedgerEvent::Refunded(id.clone(), read(body)))?;
             }
             InboxCommand::WithdrawRefund(id) => {
+                let was_sent = self.ledger.refund(id).is_some();
                 self.apply(&LedgerEvent::RefundDeleted(id.clone()))?;
-                if !self.erp.withdraws_refunds {
+                if was_sent && !self.erp.withdraws_refunds {
                     self.issues.raise(Issue::refund_deleted("", "1", id));
                 }
             }
@@ -538,7 +554,8 @@ impl Service {
         if issue.code == IssueCode::RefundDeleted {
             self.undo_refund(&issue.subject);
         }
-        if let Some(event) = decision::chosen_by_closing(issue, &self.ledger) {
+        let chosen = decision::chosen_by_closing(issue, &self.ledger);
+        if let Some(event) = chosen.or_else(|| self.ledger.succession()) {
             self.apply(&event).unwrap();
         }
         self.version += 1;

@@ -19,6 +19,7 @@ mod event;
 mod goods;
 mod legacy;
 mod payment_status;
+mod repeat;
 mod reversal;
 mod split;
 mod state;
@@ -55,6 +56,7 @@ pub struct Ledger {
     reversals: Vec<ReversalEntry>,
     withdrawn_payments: Vec<ReversalEntry>,
     refunds: Vec<RefundEntry>,
+    repeats: Vec<RefundEntry>,
     reduced_lines: BTreeSet<String>,
     shipments: Vec<Shipment>,
     returns: Option<Returns>,
@@ -90,7 +92,7 @@ impl Ledger {
         self.paid
     }
 
-    /// The refunds, oldest first.
+    /// The refunds that count, oldest first.
     #[must_use]
     pub fn refunds(&self) -> &[RefundEntry] {
         &self.refunds

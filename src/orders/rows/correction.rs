@@ -27,6 +27,9 @@ text_enum! {
         Withdrawal = "withdrawal",
         /// How a refund's money went back. The document is a [`ReturnAnswer`].
         Return = "return",
+        /// Whether a refund [repeats](ledger::Ledger::repeats) another. The document is a
+        /// [`RepeatAnswer`].
+        Repeat = "repeat",
     }
 }
 
@@ -37,6 +40,12 @@ model::body! {
         returned_via: ReturnedVia,
         /// How much more has [gone back](ledger::RefundEntry::moved) than was known before.
         moved: SignedDecimal<15, 6>,
+    }
+
+    /// What is known about a refund that may repeat another.
+    pub struct RepeatAnswer {
+        /// Whether both are the same money. Absent in the entry that sets the refund aside.
+        is_same_money: Option<bool>,
     }
 }
 
@@ -68,7 +77,7 @@ pub struct CorrectionRow {
 impl CorrectionRow {
     /// The reversal or withdrawal as the ledger has it. `None` if this is about a refund.
     pub fn reversal(&self) -> Result<Option<ReversalEntry>, DbError> {
-        if self.kind == CorrectionKind::Return {
+        if matches!(self.kind, CorrectionKind::Return | CorrectionKind::Repeat) {
             return Ok(None);
         }
 
@@ -182,7 +191,8 @@ pub(crate) fn add(
             let [Some(old), Some(new)] =
                 [before, after].map(|ledger| ledger.refund_with_subject(subject))
             else {
-                return Err(DbError::Bug("an answer is about no refund".to_owned()));
+                // The answer is about a repeat, which moves no money.
+                return Ok(());
             };
             if old == new {
                 return Ok(());
@@ -197,6 +207,18 @@ pub(crate) fn add(
                 Some(new.key().to_owned()),
                 answer.to_json(),
             )
+        }
+        LedgerEvent::Refunded(id, _) if after.refund(id).is_none() => {
+            let answer = RepeatAnswer {
+                is_same_money: None,
+            };
+            (CorrectionKind::Repeat, Some(id.clone()), answer.to_json())
+        }
+        LedgerEvent::RefundCompared { key, is_same_money } => {
+            let answer = RepeatAnswer {
+                is_same_money: Some(*is_same_money),
+            };
+            (CorrectionKind::Repeat, Some(key.clone()), answer.to_json())
         }
         _ => return Ok(()),
     };

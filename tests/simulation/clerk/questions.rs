@@ -16,7 +16,12 @@ pub fn answer(
     shop: &mut Shop,
     prefers_shop: bool,
 ) -> Option<Answer> {
-    // The subject of every question begins with our id of its refund, or with the subject under
+    // The simulated staff never enter one refund twice.
+    if question.code == IssueCode::RefundMayBeDuplicate {
+        return Some(Answer::SeparateMoney);
+    }
+
+    // The subject of every other question begins with our id of its refund, or with the subject under
     // which that refund was booked by hand.
     let key = question.subject.split('/').next()?;
     let is_booked_by_hand = ledger.refund(key).is_none();

@@ -13,7 +13,8 @@ pub fn assert_sums_follow_rows(database: &Database) {
         WHERE (split IS NOT NULL OR NOT booked_by_hand) AND payment_id NOT IN \
             (SELECT target FROM corrections WHERE kind = 'withdrawal')";
     let refunded = "SELECT tenant_id, order_id, document AS entry FROM refunds \
-        WHERE withdrawn_at IS NULL AND (split IS NOT NULL OR NOT booked_by_hand)";
+        WHERE withdrawn_at IS NULL AND (split IS NOT NULL OR NOT booked_by_hand) \
+            AND split NOT LIKE '%\"repeats\":\"%'";
 
     for (column, rows) in [("paid_amount", paid), ("refunded_amount", refunded)] {
         let mut sums = BTreeMap::<String, Decimal>::new();

@@ -393,6 +393,7 @@ fn stop(ledger: &Ledger) -> Option<&'static str> {
     Some(match ledger.stop()? {
         Stop::Cancelled => "a cancellation was requested, but the ERP declined it",
         Stop::Refunded => "it has been fully refunded",
+        Stop::RefundInDoubt => "a refund of some of its goods may be a duplicate",
         Stop::AwaitingPayment => "it's awaiting payment",
         Stop::Underpaid => "its total increased after payment, and the balance is unpaid",
         Stop::PaymentReversed => "a payment was reversed, so it's no longer paid in full",

@@ -36,6 +36,13 @@ pub enum LedgerEvent {
     Refunded(String, Refund),
     /// Somebody says how the money of the refund with this [subject](Ledger::subject_of) went back.
     RefundReturned(String, ReturnedVia),
+    /// An operator says whether a [repeat](Ledger::repeats) is the same money as its original.
+    RefundCompared {
+        /// The refund's [key](super::RefundEntry::key).
+        key: String,
+        /// The answer.
+        is_same_money: bool,
+    },
     /// The shop has deleted the refund with this id.
     RefundDeleted(String),
     /// An operator says which pieces of a line a refund is for.
@@ -102,6 +109,9 @@ impl Ledger {
             LedgerEvent::UnderpaymentAccepted => next.accepted_unpaid = self.balance().unpaid(),
             LedgerEvent::Refunded(id, refund) => next.add_refund(id, refund)?,
             LedgerEvent::RefundReturned(id, via) => next.set_returned_via(id, *via)?,
+            LedgerEvent::RefundCompared { key, is_same_money } => {
+                next.compare_repeat(key, *is_same_money)?;
+            }
             LedgerEvent::RefundDeleted(id) => next.delete_refund(id)?,
             LedgerEvent::RefundAssigned {
                 refund_id,
@@ -123,6 +133,7 @@ impl Ledger {
             event,
             LedgerEvent::Amended(_)
                 | LedgerEvent::Refunded(..)
+                | LedgerEvent::RefundCompared { .. }
                 | LedgerEvent::RefundDeleted(_)
                 | LedgerEvent::RefundAssigned { .. }
         );
@@ -269,21 +280,33 @@ impl Ledger {
         }
     }
 
-    /// Splits and adds a refund, unless it is higher than what can still be refunded.
+    /// Adds a refund. One that may be a repeat takes nothing yet, so no limit applies to it.
     fn add_refund(&mut self, id: &str, refund: &Refund) -> Result<(), LedgerRejection> {
         self.check_currency(&refund.currency)?;
+        if !self.set_aside_if_repeat(id, refund) {
+            self.check_refundable(refund)?;
+            self.count_refund(id, refund);
+        }
+        Ok(())
+    }
+
+    /// Rejects a refund that is higher than what can still be refunded.
+    pub(super) fn check_refundable(&self, refund: &Refund) -> Result<(), LedgerRejection> {
         let refundable = self.refundable();
         if refund.amount > refundable {
             return Err(LedgerRejection::RefundTooHigh(refundable));
         }
+        Ok(())
+    }
 
+    /// Splits a refund, and adds it to those that count.
+    pub(super) fn count_refund(&mut self, id: &str, refund: &Refund) {
         let mut entry = self.split_new_refund(id, refund);
         self.set_surplus_pieces_aside(&mut entry.split);
         self.assign_credited_pieces(&mut entry.split);
         self.refunds.push(entry);
 
         self.repay_overpayment_from_credits();
-        Ok(())
     }
 
     /// Records in the split of a new refund which pieces it credits: returned pieces first, and
@@ -329,6 +352,11 @@ impl Ledger {
     /// If that refund was booked by hand, staff have settled it. So only the 10 that the reversal
     /// explains become unreturned, and nobody is asked to return the other 40 again.
     fn set_returned_via(&mut self, subject: &str, via: ReturnedVia) -> Result<(), LedgerRejection> {
+        if let Some(repeat) = self.repeats.iter_mut().find(|one| one.key() == subject) {
+            repeat.refund.returned_via = Some(via);
+            return Ok(());
+        }
+
         let balance = self.balance();
         let still_to_return = balance.still_to_return();
         let index = self.position_of_subject(subject);
@@ -359,13 +387,12 @@ impl Ledger {
 
     /// Removes the refund with this id. The other refunds keep their splits.
     fn delete_refund(&mut self, id: &str) -> Result<(), LedgerRejection> {
-        let index = self
-            .refunds
-            .iter()
-            .position(|entry| entry.id.as_deref() == Some(id))
+        self.recorded_refund(id)
             .ok_or(LedgerRejection::UnknownRefund)?;
 
-        self.refunds.remove(index);
+        for entries in [&mut self.refunds, &mut self.repeats] {
+            entries.retain(|entry| entry.id.as_deref() != Some(id));
+        }
         Ok(())
     }
 

@@ -43,6 +43,10 @@ model::body! {
         surplus: List<ShippedLine, 0, MAX_LINES>,
         /// The `lineId`s whose units are credited, although the refund may only return a discount.
         may_be_discount: List<Text<1, 64>, 0, MAX_LINES>,
+        /// The [key](RefundEntry::key) of the refund that this one [may repeat](Ledger::repeats).
+        repeats: Option<Text<1, 255>>,
+        /// Whether an operator has said that both are the same money.
+        is_same_money: bool = false,
         /// Whether version 0.1 or 0.2 recorded the refund, and the order hadn't changed since when
         /// an upgrade added this split.
         is_inferred: bool = false,
@@ -208,7 +212,7 @@ impl RefundEntry {
     ///
     /// A refund of 25 names two mugs at 10, and 15 of it have become a repayment. The remaining
     /// credit of 10 covers one mug, so the line shrinks to one mug.
-    fn shrink_lines_to_credit(&mut self, repayment: Decimal, order: &Order) {
+    pub(super) fn shrink_lines_to_credit(&mut self, repayment: Decimal, order: &Order) {
         let credit = self.credited();
         let items = &mut self.split.items;
         if credit.is_zero() {
@@ -358,6 +362,8 @@ impl Split {
             is_asked: false,
             surplus: Vec::new(),
             may_be_discount: Vec::new(),
+            repeats: None,
+            is_same_money: false,
             is_inferred: false,
         }
     }

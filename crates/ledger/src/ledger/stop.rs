@@ -21,6 +21,8 @@ token_enum! {
         PaymentReversed = "payment_reversed",
         /// The shop has put the order on hold after its payment.
         OnHold = "on_hold",
+        /// A refund names goods, and an operator has yet to say whether it repeats an earlier one.
+        RefundInDoubt = "refund_in_doubt",
     }
 }
 
@@ -51,6 +53,9 @@ impl Ledger {
         }
         if self.on_hold {
             return Some(Stop::OnHold);
+        }
+        if self.has_goods_in_doubt() {
+            return Some(Stop::RefundInDoubt);
         }
 
         None

@@ -23,7 +23,7 @@ pub struct StoredLedger {
     pub reversals: Vec<ReversalEntry>,
     /// See [`Ledger::withdrawn_payments`].
     pub withdrawn_payments: Vec<ReversalEntry>,
-    /// See [`Ledger::refunds`].
+    /// See [`Ledger::refunds`] and [`Ledger::repeats`].
     pub refunds: Vec<RefundEntry>,
     /// See [`Ledger::reduced_lines`].
     pub reduced_lines: BTreeSet<String>,
@@ -71,6 +71,9 @@ impl Ledger {
     /// Rebuilds a ledger. No rule is checked, because the rules held when the facts were stored.
     #[must_use]
     pub fn from_stored(stored: StoredLedger) -> Ledger {
+        let recorded = stored.refunds.into_iter();
+        let (repeats, refunds) = recorded.partition(|entry| entry.split.repeats.is_some());
+
         Ledger {
             order: stored.order,
             state: stored.state,
@@ -78,7 +81,8 @@ impl Ledger {
             paid_by_hand: stored.paid_by_hand,
             reversals: stored.reversals,
             withdrawn_payments: stored.withdrawn_payments,
-            refunds: stored.refunds,
+            refunds,
+            repeats,
             reduced_lines: stored.reduced_lines,
             shipments: stored.shipments,
             returns: stored.returns,
@@ -100,7 +104,7 @@ impl Ledger {
             paid_by_hand: self.paid_by_hand,
             reversals: self.reversals,
             withdrawn_payments: self.withdrawn_payments,
-            refunds: self.refunds,
+            refunds: [self.refunds, self.repeats].concat(),
             reduced_lines: self.reduced_lines,
             shipments: self.shipments,
             returns: self.returns,

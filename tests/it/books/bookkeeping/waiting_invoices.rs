@@ -126,8 +126,8 @@ async fn advice_to_return_money_on_account_says_to_check_the_payment_first(world
 
     // Only the unpaid purchase on account gets the warning.
     assert_eq!(texts[0], texts[2]);
-    assert_snapshot!(texts[0], @"Refund 7 (10.00 EUR) hasn't been paid to the customer. Return the money by bank transfer or in the payment provider's dashboard, then choose how it was returned. Don't create a second refund in the shop, because that would be credited too.");
-    assert_snapshot!(texts[1], @"Refund 7 (10.00 EUR) hasn't been paid to the customer. Before you return any money, check that the customer has paid: this order is on account, and the ERP doesn't show its payment. Return the money by bank transfer or in the payment provider's dashboard, then choose how it was returned. Don't create a second refund in the shop, because that would be credited too.");
+    assert_snapshot!(texts[0], @"Refund 7 (10.00 EUR) hasn't been paid to the customer. Return the money by bank transfer or in the payment provider's dashboard, then choose how it was returned. Don't create a second refund in the shop.");
+    assert_snapshot!(texts[1], @"Refund 7 (10.00 EUR) hasn't been paid to the customer. Before you return any money, check that the customer has paid: this order is on account, and the ERP doesn't show its payment. Return the money by bank transfer or in the payment provider's dashboard, then choose how it was returned. Don't create a second refund in the shop.");
 }
 
 #[db_test]

@@ -114,5 +114,6 @@ fn reason(stop: Stop) -> &'static str {
         Stop::Underpaid => "the order was raised, and the rest is not paid",
         Stop::PaymentReversed => "a payment of the order was reversed",
         Stop::OnHold => "the order is on hold in the shop",
+        Stop::RefundInDoubt => "a refund of some of its goods waits for an operator",
     }
 }

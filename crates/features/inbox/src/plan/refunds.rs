@@ -91,7 +91,7 @@ impl<'a> InboxPlanner<'a> {
             self.follow_refunds_of_deleted_order(ours, &mut pending);
         } else {
             for id in self.refunds_no_longer_listed(ours) {
-                self.withdraw_deleted_refund(id);
+                self.withdraw_deleted_refund(ours, id);
             }
             self.report_deleted_refunds_before_payment(ours);
         }
@@ -369,9 +369,20 @@ impl<'a> InboxPlanner<'a> {
 
     /// Withdraws a recorded refund that the shop's order no longer lists, once the shop's API has
     /// confirmed that it is deleted. Raises an issue if that is not possible.
-    fn withdraw_deleted_refund(&mut self, id: &str) {
+    fn withdraw_deleted_refund(&mut self, ours: &OurOrder, id: &str) {
         let shop = &self.facts.shop;
-        let deleted = Issue::refund_deleted(&shop.channel, &self.facts.event.external_order_id, id);
+        let mut deleted =
+            Issue::refund_deleted(&shop.channel, &self.facts.event.external_order_id, id);
+
+        if ours
+            .ledger
+            .repeats()
+            .iter()
+            .any(|repeat| repeat.name() == id)
+        {
+            deleted =
+                deleted.advice("It was never credited, so leave the ERP as it is and choose Done.");
+        }
 
         if !shop.has_api || self.is_refund_left_to_operator(&deleted.subject) {
             self.raise(deleted);

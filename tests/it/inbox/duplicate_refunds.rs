@@ -1,0 +1,184 @@
+//! The same 10 EUR are recorded twice, in an order of three mugs for 30 EUR that is paid by card.
+
+use insta::assert_snapshot;
+use serde_json::{Value, json};
+use support::db_test;
+use support::erp::FakeErp;
+use support::relay;
+use support::scripted::Scripted;
+use support::woocommerce::Woo;
+use support::world::{TENANT, World};
+
+use super::after_export::{column, operator, save, settle};
+use super::balance::mugs;
+use super::poll::{self, Api};
+use super::{codes, text};
+
+const QUESTION: &str = "refund_may_be_duplicate";
+const NO_ISSUES: [&str; 0] = [];
+
+struct Shop {
+    woo: Woo,
+    api: Scripted<Api>,
+    erp: FakeErp,
+}
+
+impl Shop {
+    async fn with_paid_order(world: &World) -> Shop {
+        let api = Scripted::<Api>::start();
+        let woo = poll::connect(world, &api);
+        let erp = FakeErp::start();
+        relay::connect(world, TENANT, &erp, "resend");
+        world.database().execute(
+            r#"UPDATE connections SET options = '{"unknownOutcome":"resend","accepts":["order.amended","order.held","order.released","refund.withdrawn"]}'
+            WHERE destination = 'erp'"#,
+        );
+
+        save(world, &woo, &mugs(8, "processing", 3)).await;
+        Shop { woo, api, erp }
+    }
+
+    /// The shop lists these refunds, newest first.
+    async fn lists(&self, world: &World, hour: u8, refunds: &[Value]) {
+        self.api.with(|api| api.refunds = refunds.to_vec());
+        let mut order = mugs(hour, "processing", 3);
+        order["refunds"] = json!(refunds);
+        save(world, &self.woo, &order).await;
+    }
+
+    fn messages(&self) -> Vec<Value> {
+        let posts = self.erp.requests("POST").into_iter();
+        posts
+            .map(|post| serde_json::from_str(&post.body).expect("it is JSON"))
+            .collect()
+    }
+
+    fn refunds_sent(&self) -> usize {
+        let messages = self.messages().into_iter();
+        messages
+            .filter(|message| message["type"] == "refund.created")
+            .count()
+    }
+
+    /// The net sale, the mugs, and whether they may ship, as the ERP was last told.
+    fn desired(&self) -> Value {
+        let states = self
+            .messages()
+            .into_iter()
+            .map(|message| message["desired"].clone());
+        let state = states
+            .max_by_key(|state| state["sequence"].as_i64())
+            .expect("a message");
+        json!([state["netSale"], state["lines"][0]["qty"], state["mayShip"]])
+    }
+}
+
+fn refund(id: u32, is_through_gateway: bool) -> Value {
+    json!({"id": id, "total": "-10.00", "refunded_payment": is_through_gateway})
+}
+
+fn refund_of_mug(id: u32) -> Value {
+    let mut refund = refund(id, false);
+    refund["line_items"] = json!([{
+        "quantity": -1, "total": "-10.00", "total_tax": "0",
+        "meta_data": [{"key": "_refunded_item_id", "value": "7"}],
+    }]);
+    refund
+}
+
+async fn return_by_bank(world: &World) {
+    let (_, order_id) = operator(world);
+    let refund =
+        json!({"orderId": order_id, "amount": "10", "currency": "EUR", "returnedVia": "bank"});
+    let bank = world.caller(TENANT, "bank", &["payments:write"]);
+    bank.post("/v1/refunds", "bank", &refund).await.expect(201);
+    settle(world).await;
+}
+
+async fn answer(world: &World, answer: &str) {
+    let question = format!("issues WHERE state = 'open' AND code = '{QUESTION}'");
+    let issue_id = column(world, "issue_id", &question).remove(0);
+    let decision = json!({"outcome": "answer", "answer": answer});
+
+    let path = format!("/v1/issues/{issue_id}/resolve");
+    operator(world)
+        .0
+        .post(&path, &issue_id, &decision)
+        .await
+        .expect(200);
+    settle(world).await;
+    support::money::assert_sums_follow_rows(world.database());
+}
+
+/// 10 EUR go back by bank, and the shop then lists a refund of a mug.
+async fn asked_about_mug(world: &World) -> Shop {
+    let shop = Shop::with_paid_order(world).await;
+    return_by_bank(world).await;
+    shop.lists(world, 9, &[refund_of_mug(90)]).await;
+
+    assert_eq!(codes(world), [QUESTION]);
+    assert_eq!(shop.refunds_sent(), 1);
+    assert_eq!(shop.desired(), json!(["20", "3", false]));
+    shop
+}
+
+#[db_test]
+async fn the_same_money_is_credited_once_and_its_mug_does_not_ship(world: World) {
+    let shop = asked_about_mug(&world).await;
+    assert_snapshot!(text(&world), @"The shop's refund 90 (10.00 EUR) has the same amount as an earlier refund, so it hasn't been credited yet. That money was recorded as returned outside the shop. The goods are being held in the warehouse. Check with your bank or payment provider. Are both the same money, or did the customer receive both?");
+
+    answer(&world, "same_money").await;
+    world.database().execute("DELETE FROM issues");
+    shop.lists(&world, 10, &[refund_of_mug(90)]).await;
+
+    assert_eq!(codes(&world), NO_ISSUES);
+    assert_eq!(shop.refunds_sent(), 1);
+    assert_eq!(shop.desired(), json!(["20", "2", true]));
+}
+
+#[db_test(either)]
+async fn separate_money_is_credited_after_the_answer(world: World) {
+    let shop = asked_about_mug(&world).await;
+    answer(&world, "separate_money").await;
+
+    assert_eq!(codes(&world), NO_ISSUES);
+    assert_eq!(shop.refunds_sent(), 2);
+    assert_eq!(shop.desired(), json!(["10", "2", true]));
+}
+
+#[db_test(either)]
+async fn deleting_the_second_refund_ends_the_question(world: World) {
+    let shop = asked_about_mug(&world).await;
+    shop.lists(&world, 10, &[]).await;
+
+    assert_eq!(codes(&world), NO_ISSUES);
+    assert_eq!(world.count("outbox WHERE kind = 'refund.withdrawn'"), 0);
+    assert_eq!(shop.desired(), json!(["20", "3", true]));
+}
+
+#[db_test(either)]
+async fn deleting_the_first_refund_lets_the_second_count(world: World) {
+    let shop = Shop::with_paid_order(&world).await;
+    shop.lists(&world, 9, &[refund_of_mug(90)]).await;
+    shop.lists(&world, 10, &[refund(91, true), refund_of_mug(90)])
+        .await;
+    assert_eq!(codes(&world), [QUESTION]);
+    assert_eq!(shop.desired(), json!(["20", "2", true]));
+
+    shop.lists(&world, 11, &[refund(91, true)]).await;
+    support::money::assert_sums_follow_rows(world.database());
+
+    assert!(!codes(&world).contains(&QUESTION.to_owned()));
+    assert_eq!(shop.refunds_sent(), 2);
+    assert_eq!(shop.desired(), json!(["20", "3", true]));
+}
+
+#[db_test(either)]
+async fn two_refunds_that_both_have_a_quantity_need_nobody(world: World) {
+    let shop = Shop::with_paid_order(&world).await;
+    shop.lists(&world, 9, &[refund_of_mug(91), refund_of_mug(90)])
+        .await;
+
+    assert_eq!(codes(&world), NO_ISSUES);
+    assert_eq!(shop.desired(), json!(["10", "1", true]));
+}
