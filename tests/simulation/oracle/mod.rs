@@ -135,6 +135,17 @@ impl Difference {
                 D::TooFewGoods,
                 D::GoodsTooEarly,
             ],
+            // This one leaves open whether a refund counts at all.
+            C::RefundMayBeDuplicate => &[
+                D::UnreturnedRefund,
+                D::SurplusAfterChargeback,
+                D::NetPaid,
+                D::NetSale,
+                D::Status,
+                D::TooFewGoods,
+                D::GoodsTooEarly,
+                D::NotInvoiced,
+            ],
             C::RefundedGoodsUnclear => &[D::TooFewGoods, D::NotInvoiced],
             // This one leaves open whether the customer is still owed the discount.
             C::RefundMayBeDiscount => &[D::NetSale, D::NotInvoiced],
@@ -458,7 +469,9 @@ fn is_false_alarm(issue: &Issue, facts: &Facts, found: &[Difference], open: &[Is
             .iter()
             .all(|refund| refund.named_piece().is_some()),
         C::RefundNotReturned => shop.unreturned() == 0,
-        C::RefundReturnUnknown | C::RefundMayBeReversal => !has_manual_refund(shop),
+        C::RefundReturnUnknown | C::RefundMayBeReversal | C::RefundMayBeDuplicate => {
+            !has_manual_refund(shop)
+        }
         C::RefundedGoodsUnclear => !goods::is_shipped_line_refunded(shop, goods),
         // Until that answer, the service has only the shop's word that a refund has moved money.
         C::PaymentDiffers if is_open(C::RefundMayBeReversal) && shop.unreturned() > 0 => false,
