@@ -275,7 +275,7 @@ impl Service {
         };
 
         let order = CustomerOrder::new("1", "1", self.now, &self.ledger, &self.payments);
-        attribute(&money.unassigned, &order, &[])
+        attribute(&money.unassigned, &money.bookings, &order, &[])
     }
 
     fn booking_options(&self, sale: &Sale, last: Option<&Comparison>) -> BookingOptions {

@@ -9,7 +9,7 @@ use rust_decimal::Decimal;
 
 use super::{AttributedMoney, RecordedPayment};
 use crate::ledger::{Ledger, RefundEntry};
-use crate::sale::UnassignedMoney;
+use crate::sale::{MoneyBooking, UnassignedMoney};
 
 /// One of a customer's orders, as far as it decides who gets a booking.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,15 +66,32 @@ impl CustomerOrder {
 /// those bookings list in [`UnassignedMoney::other_orders`].
 ///
 /// A booking that fits several orders counts for the newest of them, so that it raises one issue.
+/// `assigned` are the sale's own bookings, one of which may be the matched part of the same booking.
 #[must_use]
 pub fn attribute(
     unassigned: &[UnassignedMoney],
+    assigned: &[MoneyBooking],
     order: &CustomerOrder,
     others: &[CustomerOrder],
 ) -> Vec<AttributedMoney> {
     let mut attributed = Vec::new();
 
     for booking in unassigned {
+        // Staff enter the payment of 60 without a memo, and match 30 of it with the first invoice.
+        let matched: Decimal = assigned
+            .iter()
+            .filter(|part| part.number.as_ref() == Some(&booking.number))
+            .map(|part| part.amount)
+            .sum();
+        if !matched.is_zero() && order.amounts.contains(&(matched + booking.amount).abs()) {
+            attributed.push(AttributedMoney {
+                number: booking.number.clone(),
+                amount: booking.amount,
+                also_fits: Vec::new(),
+            });
+            continue;
+        }
+
         if !order.fits(booking) {
             continue;
         }

@@ -50,7 +50,7 @@ impl Case {
 
     fn compare(&mut self, sale: &Sale) -> String {
         let unassigned = sale.money.as_ref().map_or(&[][..], |m| &m.unassigned);
-        let attributed = attribute(unassigned, &self.customer_order("1", 1), &[]);
+        let attributed = attribute(unassigned, &[], &self.customer_order("1", 1), &[]);
         let context = ComparisonContext {
             product_codes: &[],
             replaced_skus: &[],
@@ -331,20 +331,57 @@ fn a_booking_that_fits_several_orders_counts_for_the_newest() {
     };
 
     let others = [new.clone(), cheaper.clone()];
-    let for_old = attribute(&[chargeback(["new", "cheaper"])], &old, &others);
+    let for_old = attribute(&[chargeback(["new", "cheaper"])], &[], &old, &others);
     assert_eq!(for_old, []);
 
     // The booking is older than the new order, so it does not list that order.
-    let for_old = attribute(&[chargeback(["other", "cheaper"])], &old, &others);
+    let for_old = attribute(&[chargeback(["other", "cheaper"])], &[], &old, &others);
     assert_eq!(for_old.len(), 1);
 
-    let for_new = attribute(&[chargeback(["old", "cheaper"])], &new, &[old, cheaper]);
+    let for_new = attribute(
+        &[chargeback(["old", "cheaper"])],
+        &[],
+        &new,
+        &[old, cheaper],
+    );
     let expected = AttributedMoney {
         number: "U1".to_owned(),
         amount: (-100).into(),
         also_fits: vec!["#old".to_owned()],
     };
     assert_eq!(for_new, [expected]);
+}
+
+#[test]
+fn the_rest_of_a_payment_that_is_matched_in_part_counts_for_its_order() {
+    let order = Case::new("pay 100").customer_order("1", 1);
+
+    for (matched, number, counts) in [(70, "U1", true), (60, "U1", false), (70, "other", false)] {
+        let rest = UnassignedMoney {
+            number: "U1".to_owned(),
+            day: None,
+            amount: 30.into(),
+            is_of_customer: true,
+            is_expense: false,
+            other_orders: Vec::new(),
+            journal: None,
+            statement: StatementStatus::Unconfirmed,
+        };
+        let part = crate::sale::MoneyBooking {
+            number: Some(number.to_owned()),
+            origin: crate::sale::MoneyOrigin::Staff { label: None },
+            status: crate::sale::MoneyStatus::Posted,
+            day: None,
+            amount: matched.into(),
+            unmatched: 0.into(),
+            journal: None,
+            customer: None,
+            statement: StatementStatus::Unconfirmed,
+        };
+
+        let attributed = attribute(&[rest], &[part], &order, &[]);
+        assert_eq!(attributed.len(), usize::from(counts), "{matched} {number}");
+    }
 }
 
 #[test]
@@ -362,8 +399,8 @@ fn a_transfer_for_an_unpaid_order_does_not_count_for_a_paid_one() {
         statement: StatementStatus::Unconfirmed,
     };
 
-    assert_eq!(attribute(&[booking(100)], &paid, &unpaid), []);
-    assert_eq!(attribute(&[booking(-100)], &paid, &unpaid).len(), 1);
+    assert_eq!(attribute(&[booking(100)], &[], &paid, &unpaid), []);
+    assert_eq!(attribute(&[booking(-100)], &[], &paid, &unpaid).len(), 1);
 }
 
 // An ERP that is restored from a backup.

@@ -626,7 +626,12 @@ fn attributed_money(
         others.push(customer_order(&row, &ledger, &payments));
     }
 
-    Ok(attribute(&money.unassigned, order, &others))
+    Ok(attribute(
+        &money.unassigned,
+        &money.bookings,
+        order,
+        &others,
+    ))
 }
 
 /// Queues an amendment that changes nothing, for a sale that has lost a shipment. The connector
