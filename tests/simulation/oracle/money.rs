@@ -40,8 +40,8 @@ fn is_right_without(
     right_sums.contains(&net_paid(facts, books))
 }
 
-/// The ERP's money for the sale. What nothing ties to the sale counts only if it has the amount of
-/// a line of the statement. Any other amount may be for anything that this customer buys.
+/// The ERP's money for the sale. What nothing ties to the sale counts only if it, or its whole
+/// booking, has the amount of a line of the statement. Any other amount may be for anything that this customer buys.
 fn net_paid(facts: &Facts, books: &BookFacts) -> i64 {
     let is_known_amount = |cents: i64| {
         let mut lines = facts.statement.iter();
@@ -51,7 +51,7 @@ fn net_paid(facts: &Facts, books: &BookFacts) -> i64 {
     let mut sum = 0;
     for booking in &books.bookings {
         sum += booking.cents - booking.unassigned;
-        if is_known_amount(booking.unassigned) {
+        if is_known_amount(booking.unassigned) || is_known_amount(booking.cents) {
             sum += booking.unassigned;
         }
     }
