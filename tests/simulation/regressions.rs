@@ -1087,3 +1087,33 @@ fn a_refund_of_a_cancelled_order_has_the_tax_of_its_units_after_reopening() {
         assert_properties_hold(setup, &steps);
     }
 }
+
+#[test]
+fn goods_that_a_restored_receiver_has_lost_are_reported_while_the_order_waits() {
+    let setup = Setup {
+        method: Method::Transfer,
+        ordered: [1, 0],
+        erp: Erp::FollowsDesiredState,
+        prefers_shop: true,
+        ..BY_CARD
+    };
+    let steps = [Edit(1, 1), Event::RestoreBackup(4)];
+    assert_properties_hold(setup, &steps.map(Step::plain));
+}
+
+#[test]
+fn a_refunded_line_that_a_restored_receiver_has_not_raised_is_reported() {
+    let setup = Setup {
+        method: Method::Transfer,
+        ordered: [2, 1],
+        erp: Erp::FollowsDesiredState,
+        has_clerk: false,
+        ..BY_CARD
+    };
+    let steps = [
+        Event::RefundBrokenPiece(1),
+        Edit(1, 1),
+        Event::RestoreBackup(1),
+    ];
+    assert_properties_hold(setup, &steps.map(Step::plain));
+}
