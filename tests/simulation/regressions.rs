@@ -1117,3 +1117,23 @@ fn a_refunded_line_that_a_restored_receiver_has_not_raised_is_reported() {
     ];
     assert_properties_hold(setup, &steps.map(Step::plain));
 }
+
+#[test]
+fn a_shipped_piece_is_reported_if_its_removal_leaves_the_order_fully_refunded() {
+    let setup = Setup {
+        ordered: [1, 1],
+        erp: Erp::FollowsDesiredState,
+        invoice: Some(InvoiceWhen::Paid),
+        pays_out: false,
+        ..BY_CARD
+    };
+    let steps = [
+        RefundPiece(1),
+        Event::Discount(Discount::NegativeFee),
+        Event::Discount(Discount::Coupon),
+        Event::ShipPiece(0),
+        Event::ChangePrice(1, -3),
+        Edit(0, -1),
+    ];
+    assert_properties_hold(setup, &steps.map(Step::plain));
+}

@@ -195,6 +195,10 @@ impl<'a> GoodsComparison<'a> {
 
             differences.extend(self.shortfalls(&intact_lines));
             differences.extend(self.excesses(&intact_lines));
+        } else if !self.sale.is_cancelled() && self.ledger.is_overpaid() {
+            // Only an edit has made the refund a full one. Before staff return even more, they
+            // must know if the customer has the goods that it removed.
+            differences.extend(self.excesses(&intact_lines));
         }
 
         differences
