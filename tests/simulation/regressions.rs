@@ -1137,3 +1137,21 @@ fn a_shipped_piece_is_reported_if_its_removal_leaves_the_order_fully_refunded() 
     ];
     assert_properties_hold(setup, &steps.map(Step::plain));
 }
+
+#[test]
+fn a_return_waits_for_the_answer_about_a_discount() {
+    let setup = Setup {
+        ordered: [2, 2],
+        prefers_shop: true,
+        invoice: Some(InvoiceWhen::Shipped),
+        pays_out: false,
+        ..BY_CARD
+    };
+    let steps = [
+        Event::Discount(Discount::Coupon),
+        RefundPiece(0),
+        ShipAll,
+        Event::Return(1),
+    ];
+    assert_properties_hold(setup, &steps.map(Step::plain));
+}

@@ -147,8 +147,8 @@ impl Difference {
                 D::NotInvoiced,
             ],
             C::RefundedGoodsUnclear => &[D::TooFewGoods, D::NotInvoiced],
-            // This one leaves open whether the customer is still owed the discount.
-            C::RefundMayBeDiscount => &[D::NetSale, D::NotInvoiced],
+            // This one leaves open whether the customer is still owed the discount, or goods.
+            C::RefundMayBeDiscount => &[D::NetSale, D::NotInvoiced, D::TooFewGoods],
 
             // An ERP may credit a return by itself, so its books are judged only after the return.
             C::GoodsReturned => &[D::TooFewGoods, D::EditedBooks],
