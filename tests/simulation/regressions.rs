@@ -1155,3 +1155,22 @@ fn a_return_waits_for_the_answer_about_a_discount() {
     ];
     assert_properties_hold(setup, &steps.map(Step::plain));
 }
+
+#[test]
+fn an_order_that_was_cancelled_as_refunded_owes_its_unreturned_refund() {
+    let setup = Setup {
+        ordered: [1, 0],
+        prefers_shop: true,
+        invoice: Some(InvoiceWhen::Shipped),
+        books_payments: false,
+        ..BY_CARD
+    };
+    let steps = [
+        Event::RefundByHand(3, ManualReturn::NotAtAll),
+        RefundRest,
+        Event::Chargeback(10, Dispute::Recorded),
+        DeleteRefund,
+        Event::RestoreBackup(4),
+    ];
+    assert_properties_hold(setup, &steps.map(Step::plain));
+}

@@ -394,9 +394,9 @@ fn returns_charged_back_money(facts: &Facts, open: &[Issue]) -> bool {
         return false;
     }
 
-    // An order that either system has cancelled may end up costing nothing.
+    // An order that either system has ended may end up costing nothing.
     let has_sale = facts.sale.as_ref().is_some_and(|sale| !sale.is_cancelled);
-    let stands = has_sale && shop.status != Status::Cancelled;
+    let stands = has_sale && shop.is_active();
     let lowest_price = if stands { shop.rest().max(0) } else { 0 };
     let most = shop.to_return().max(shop.cash - lowest_price);
 
