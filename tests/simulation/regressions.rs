@@ -1174,3 +1174,26 @@ fn an_order_that_was_cancelled_as_refunded_owes_its_unreturned_refund() {
     ];
     assert_properties_hold(setup, &steps.map(Step::plain));
 }
+
+#[test]
+fn an_invoice_that_returns_under_its_number_with_another_total_is_not_lost() {
+    let setup = Setup {
+        method: Method::CashOnDelivery,
+        ordered: [2, 1],
+        has_clerk: false,
+        invoice: Some(InvoiceWhen::Shipped),
+        books_payments: false,
+        pays_out: false,
+        ..BY_CARD
+    };
+    let steps = [
+        Edit(1, -1),
+        Event::Invoice,
+        Event::RestoreBackup(3),
+        Pay,
+        Event::Invoice,
+        Event::Hold,
+        Event::RestoreBackup(4),
+    ];
+    assert_properties_hold(setup, &steps.map(Step::plain));
+}

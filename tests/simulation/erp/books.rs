@@ -131,6 +131,15 @@ impl Books {
         self.sum_of(|document| document.is_posted() && document.is_invoice_of_sale())
     }
 
+    /// The numbers of the posted invoices.
+    pub fn invoice_numbers(&self) -> Vec<Id> {
+        let invoices = self
+            .documents
+            .iter()
+            .filter(|one| one.is_posted() && one.is_invoice_of_sale());
+        invoices.map(|invoice| invoice.id).collect()
+    }
+
     pub fn sum_of(&self, counts: impl Fn(&Document) -> bool) -> i64 {
         let documents = self.documents.iter().filter(|document| counts(document));
         documents.map(|document| document.total).sum()

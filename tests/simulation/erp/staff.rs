@@ -336,6 +336,13 @@ impl ErpSale {
         let mut past = std::mem::take(&mut self.past);
         past.was_restored = true;
         past.is_invoiced_anew &= backup.books.invoiced() == self.books.invoiced();
+
+        // The lost invoices' numbers are all there, as if staff had corrected their totals.
+        let (lost, restored) = (self.books.invoice_numbers(), backup.books.invoice_numbers());
+        past.is_invoiced_anew |= lost == restored
+            && self.books.invoiced() >= past.invoiced
+            && self.books.invoiced() > backup.books.invoiced();
+
         past.shipped = PRODUCTS.map(|product| past.shipped[product].max(self.shipped(product)));
         past.returned = PRODUCTS.map(|product| past.returned[product].max(self.returned[product]));
         past.invoiced = past.invoiced.max(self.books.invoiced());
