@@ -1197,3 +1197,27 @@ fn an_invoice_that_returns_under_its_number_with_another_total_is_not_lost() {
     ];
     assert_properties_hold(setup, &steps.map(Step::plain));
 }
+
+#[test]
+fn a_payout_that_was_booked_without_its_name_is_not_cancelled_as_a_mistake() {
+    let setup = Setup {
+        method: Method::CashOnDelivery,
+        ordered: [1, 0],
+        invoice: Some(InvoiceWhen::Paid),
+        ..BY_CARD
+    };
+    let steps = [
+        with(Event::ChangePrice(0, 2), Webhook::Lost),
+        Step::plain(Event::ShipPiece(0)),
+        with(Pay, Webhook::Lost),
+        Step::plain(Event::Chargeback(10, Dispute::Recorded)),
+        Step::plain(Event::RestoreBackup(1)),
+        Step::plain(Event::BookMoney(
+            Direction::Outgoing,
+            Link::NamesMovement,
+            Accuracy::Right,
+        )),
+        Step::plain(Event::RefundAmount(10)),
+    ];
+    assert_properties_hold(setup, &steps);
+}

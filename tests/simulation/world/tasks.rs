@@ -201,6 +201,15 @@ impl World {
                     Link::NamesMovement
                 };
                 let amount = -cents / 100;
+
+                // Whatever its memo says, the clerk knows which money has gone out.
+                let mut unbooked = movements
+                    .iter()
+                    .filter(|one| !sale.has_booking_of(&one.name));
+                let name = match unbooked.find(|one| one.amount == amount) {
+                    Some(movement) if name.is_empty() => movement.name.clone(),
+                    _ => name,
+                };
                 sale.enter(&Movement { name, amount }, Journal::Bank, link);
             }
 
