@@ -131,14 +131,17 @@ impl Receivers {
             ..BookFacts::default()
         };
 
+        let goods = self.goods(!is_cancelled && sale["may_ship"] != 0);
+
         SaleFacts {
             is_cancelled,
             net,
             // Staff change the net sale in place, so their edits cannot be told from our own.
             net_as_sent: Some(net),
-            may_invoice_deliveries: false,
+            // A lower net sale may therefore be a credit for goods that have come back.
+            may_invoice_deliveries: goods.returned != [0, 0],
             has_other_content: has_other_content(&known.shop, sale),
-            goods: self.goods(!is_cancelled && sale["may_ship"] != 0),
+            goods,
             books: Some(books),
         }
     }
