@@ -17,6 +17,7 @@ use crate::connections::connection::outcome::Outcome;
 use crate::id::{OrderId, TenantId};
 use crate::idempotency::operation::Status;
 use crate::orders::history::{self, EventData, HistoryEvent};
+use crate::orders::rows::manual_booking::{ManualBooking, ManualKind};
 use crate::orders::rows::order::order_path;
 use crate::orders::rows::payment::Payment;
 use crate::orders::rows::refund::Refund;
@@ -100,7 +101,8 @@ struct EventView {
     /// The related operation. For an operator's decision, this is the operation that was resolved
     /// or retried.
     operation_id: String,
-    /// The client that caused the event, or `null` for a delivery attempt.
+    /// The client that caused the event, or `null` for a delivery attempt, and for money that was
+    /// booked by hand before version 1.2.
     #[schema(required)]
     by: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -115,6 +117,12 @@ struct EventView {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     refund: Option<RefundView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    manual_booking: Option<ManualBookingView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    refund_answer: Option<RefundAnswerView>,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     shipment: Option<ShipmentView>,
@@ -227,6 +235,55 @@ struct RefundView {
     /// The reason for the refund.
     #[schema(required)]
     reason: Option<String>,
+}
+
+/// A payment or refund that an operator has booked in the ERP by hand.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+#[schema(as = ManualBookingEvent)]
+struct ManualBookingView {
+    /// What was booked: `payment` or `refund`.
+    kind: &'static str,
+    /// The amount, or `null` if the service couldn't read it.
+    #[schema(required)]
+    amount: Option<String>,
+    /// The currency code (ISO 4217). The amount counts only if this is the order's currency.
+    #[schema(required)]
+    currency: Option<String>,
+    /// When the money moved, or else when the service heard of it.
+    #[schema(format = DateTime)]
+    moved_at: String,
+    /// Whether the shop has deleted the refund since, and an operator has undone it in the ERP.
+    withdrawn: bool,
+}
+
+impl From<ManualBooking> for ManualBookingView {
+    fn from(booking: ManualBooking) -> ManualBookingView {
+        let amount = booking.amount.as_deref().and_then(model::money::exact);
+        ManualBookingView {
+            kind: match booking.kind {
+                ManualKind::Payment => "payment",
+                ManualKind::Refund | ManualKind::RefundBeforePayment => "refund",
+            },
+            amount: amount.map(|amount| amount.normalize().to_string()),
+            currency: booking.currency,
+            moved_at: db::rfc3339(booking.at),
+            withdrawn: booking.is_withdrawn,
+        }
+    }
+}
+
+/// An answer about a refund's money. A later answer corrects an earlier one.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+#[schema(as = RefundAnswerEvent)]
+struct RefundAnswerView {
+    /// The refund ID, or `null` for a refund that an operator has booked by hand.
+    #[schema(required)]
+    refund_id: Option<String>,
+    /// The refund's new `returnedVia`, or else `same_money` or `separate_money`, which say whether
+    /// it only repeats a reversal or an earlier refund.
+    answer: &'static str,
 }
 
 /// A recorded shipment.
@@ -385,6 +442,23 @@ impl From<HistoryEvent> for EventView {
                     ..view
                 }
             }
+            EventData::ManualBooking { client_id, booking } => EventView {
+                by: client_id.map(String::from),
+                manual_booking: Some(booking.into()),
+                ..view
+            },
+            EventData::RefundAnswer {
+                client_id,
+                refund_id,
+                answer,
+            } => EventView {
+                by: Some(client_id.into()),
+                refund_answer: Some(RefundAnswerView {
+                    refund_id,
+                    answer: answer.as_str(),
+                }),
+                ..view
+            },
             EventData::Shipment {
                 shipment_id,
                 client_id,

@@ -267,8 +267,8 @@ fn apply(tx: &mut Tx<'_>, order: &OrderRow, update: &Update<'_>) -> Result<bool,
     Ok(has_message)
 }
 
-/// Applies a [`LedgerEvent::RefundCompared`] to a locked order. A refund that counts from now on has
-/// the effects of a new one. Returns whether a message was queued.
+/// Applies an answer about a refund to a locked order. A refund that counts from now on has the
+/// effects of a new one. Returns whether a message was queued.
 pub(super) fn compare(
     tx: &mut Tx<'_>,
     order: OrderRow,

@@ -25,6 +25,7 @@ pub mod cancel_order;
 pub mod cancelled_at_erp;
 mod contradictions;
 pub mod correct_address;
+pub mod correct_answer;
 pub(crate) mod create_cancellation;
 pub mod create_order;
 pub mod create_payment;

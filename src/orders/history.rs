@@ -8,8 +8,10 @@ use std::collections::HashSet;
 
 use diesel::prelude::*;
 use ledger::ReversalEntry;
+use model::refund::ReturnedVia;
 
-use super::rows::correction;
+use super::rows::correction::{self, CorrectionKind, RepeatAnswer, ReturnAnswer};
+use super::rows::manual_booking::{self, ManualBooking};
 use super::rows::order::{self, OrderRow};
 use super::rows::payment::{Payment, PaymentRow};
 use super::rows::refund::{self, Refund};
@@ -79,6 +81,22 @@ pub enum EventData {
         /// The refund as the client reported it.
         refund: Refund,
     },
+    /// An operator has booked a payment or a refund in the ERP by hand.
+    ManualBooking {
+        /// The operator, unless that was before version 1.2.
+        client_id: Option<ClientId>,
+        /// What was booked.
+        booking: ManualBooking,
+    },
+    /// Somebody has answered a question about a refund's money, or has corrected an answer.
+    RefundAnswer {
+        /// The client or the operator.
+        client_id: ClientId,
+        /// Our id of the refund. One that was booked by hand has none.
+        refund_id: Option<String>,
+        /// What was said.
+        answer: RefundAnswer,
+    },
     /// A shipment was recorded.
     Shipment {
         /// Our id, as in `/v1/shipments/{id}`.
@@ -116,6 +134,29 @@ pub enum EventData {
     Decision(Decision),
 }
 
+/// What somebody has said about a refund's money.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RefundAnswer {
+    /// How it went back.
+    Returned(ReturnedVia),
+    /// It's the money of a reversal or of an earlier refund.
+    SameMoney,
+    /// The customer has got it as well as that money.
+    SeparateMoney,
+}
+
+impl RefundAnswer {
+    /// Its name in the API.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            RefundAnswer::Returned(via) => via.as_str(),
+            RefundAnswer::SameMoney => "same_money",
+            RefundAnswer::SeparateMoney => "separate_money",
+        }
+    }
+}
+
 /// The events of an order, oldest first, or `None` if the order does not exist.
 pub fn of_order(
     db: &mut Db,
@@ -150,6 +191,10 @@ pub fn of_order(
         for (_, decision) in &decisions {
             already_shown.insert(OperationId::from(&decision.decision_id));
         }
+
+        // These accompany their commands, such as the closing of an issue.
+        events.extend(manual_money(db, tenant_id, &order)?);
+
         for command in commands {
             if !already_shown.contains(&command.operation_id) {
                 events.push(command);
@@ -292,7 +337,68 @@ fn reversals(
                 client_id: stored.client_id,
                 entry,
                 currency: order.currency.clone(),
-                is_withdrawal: stored.kind == correction::CorrectionKind::Withdrawal,
+                is_withdrawal: stored.kind == CorrectionKind::Withdrawal,
+            },
+        });
+    }
+    Ok(events)
+}
+
+/// All that operators have booked by hand, and all answers about the order's refunds.
+fn manual_money(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+) -> Result<Vec<HistoryEvent>, DbError> {
+    let by_hand = manual_booking::of_order(db, tenant_id, order)?;
+    let mut events = Vec::new();
+
+    for row in &by_hand {
+        // An upgrade doesn't know the operation, so the order's own stands in for it.
+        let is_known = !row.operation_id.is_empty();
+        let operation_id = if is_known {
+            &row.operation_id
+        } else {
+            &order.operation_id
+        };
+        events.push(HistoryEvent {
+            at: row.created_at,
+            operation_id: operation_id.clone(),
+            data: EventData::ManualBooking {
+                client_id: is_known.then(|| row.client_id.clone()),
+                booking: row.booking.clone(),
+            },
+        });
+    }
+
+    for row in correction::of_order(db, tenant_id, order)? {
+        let is_by_hand = by_hand
+            .iter()
+            .any(|one| row.target.as_ref() == Some(&one.booking.subject));
+        let answer = match row.kind {
+            CorrectionKind::Reversal | CorrectionKind::Withdrawal => continue,
+            CorrectionKind::Return => {
+                match order::read::<ReturnAnswer>(&row.document)?.returned_via {
+                    ReturnedVia::NotAtAll if is_by_hand => RefundAnswer::SameMoney,
+                    ReturnedVia::Unknown => RefundAnswer::SeparateMoney,
+                    via => RefundAnswer::Returned(via),
+                }
+            }
+            CorrectionKind::Repeat => {
+                match order::read::<RepeatAnswer>(&row.document)?.is_same_money {
+                    Some(true) => RefundAnswer::SameMoney,
+                    Some(false) => RefundAnswer::SeparateMoney,
+                    None => continue,
+                }
+            }
+        };
+        events.push(HistoryEvent {
+            at: row.created_at,
+            operation_id: row.operation_id,
+            data: EventData::RefundAnswer {
+                client_id: row.client_id,
+                refund_id: if is_by_hand { None } else { row.target },
+                answer,
             },
         });
     }

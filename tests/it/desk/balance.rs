@@ -264,7 +264,6 @@ async fn money_returned_outside_the_shop_repays_before_it_credits(world: World) 
     Paid | 30.00 EUR
     Refund due | 20.00 EUR
     ");
-    assert_snapshot!(html::text(&page, "#returned .notice"), @"Don't also refund it in the shop, or it will be counted twice.");
     assert_shows(
         &fixture.operator.page("/desk/issues").await,
         &[&format!("{}#returned", fixture.order_id)],

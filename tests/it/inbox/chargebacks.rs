@@ -12,6 +12,7 @@ use super::after_export::{column, operator, save, settle, with_refund};
 use super::balance::mugs;
 use super::poll::{self, Api};
 use super::{codes, has, has_only, text};
+use crate::desk::repairs::{Operator, values};
 
 const QUESTION: &str = "refund_may_be_reversal";
 const NO_ISSUES: [&str; 0] = [];
@@ -137,6 +138,48 @@ async fn a_chargeback_whose_loss_was_accepted_counts_once(world: World) {
         &[ChargeBack("5"), AcceptLoss, Refund("5.00"), BookByHand],
     )
     .await;
+}
+
+/// Gives the other answer on the order's page, and returns the response's status.
+pub(super) async fn correct_answer(world: &World, answer: &str) -> u16 {
+    let clerk = Operator::new(world).await;
+    let path = format!("/desk/orders/{}", operator(world).1);
+    let page = clerk.page(&path).await;
+
+    let form = [("refund", values(&page, "refund")[0]), ("answer", answer)];
+    let response = clerk.post(&format!("{path}/answer"), &form).await;
+    settle(world).await;
+    response.status.as_u16()
+}
+
+#[db_test]
+async fn a_wrong_answer_is_corrected_at_the_desk_and_stays_in_the_history(world: World) {
+    let _shop = play(&world, &[Refund("5.00"), BookByHand, ChargeBack("5")]).await;
+    answer(&world, QUESTION, "same_money").await;
+
+    assert_eq!(correct_answer(&world, "same_money").await, 409);
+    assert_eq!(correct_answer(&world, "separate_money").await, 303);
+    assert_eq!(balance(&world).await, ["10", "-5"]);
+    assert_eq!(codes(&world), ["payment_reversed"]);
+
+    assert_eq!(correct_answer(&world, "same_money").await, 303);
+    assert_eq!(balance(&world).await, ["15", "0"]);
+    assert_eq!(codes(&world), NO_ISSUES);
+
+    let (desk, order_id) = operator(&world);
+    let history = desk.get(&format!("/v1/orders/{order_id}/history")).await;
+    let history = history.expect(200).json();
+    let all = |pointer: &str| -> Vec<Value> {
+        let events = history["events"].as_array().expect("a list").iter();
+        events
+            .filter_map(|event| event.pointer(pointer).cloned())
+            .collect()
+    };
+    assert_eq!(all("/manualBooking/amount"), ["5"]);
+    assert_eq!(
+        all("/refundAnswer/answer"),
+        ["same_money", "separate_money", "same_money"]
+    );
 }
 
 #[db_test(either)]

@@ -147,6 +147,19 @@ async fn separate_money_is_credited_after_the_answer(world: World) {
 }
 
 #[db_test(either)]
+async fn a_refund_that_was_wrongly_called_the_same_money_is_credited_after_all(world: World) {
+    let shop = asked_about_mug(&world).await;
+    answer(&world, "same_money").await;
+    assert_eq!(
+        super::chargebacks::correct_answer(&world, "separate_money").await,
+        303
+    );
+
+    assert_eq!(shop.refunds_sent(), 2);
+    assert_eq!(shop.desired(), json!(["10", "2", true]));
+}
+
+#[db_test(either)]
 async fn deleting_the_second_refund_ends_the_question(world: World) {
     let shop = asked_about_mug(&world).await;
     shop.lists(&world, 10, &[]).await;

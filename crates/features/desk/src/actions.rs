@@ -4,6 +4,7 @@ use actix_web::HttpResponse;
 use model::order::id::ORDER_ID;
 use order_service::commands::Command;
 use order_service::commands::cancel_order::CancelOrder;
+use order_service::commands::correct_answer::CorrectAnswer;
 use order_service::commands::retry_operation::RetryOperation;
 use order_service::commands::return_refund::{REFUND_ID, RecordReturn};
 use order_service::id::OperationId;
@@ -110,5 +111,13 @@ pub async fn record_return(context: DeskContext) -> Result<HttpResponse, Problem
     let body = command::object(&[("returnedVia", context.field("returnedVia"))]);
     let request = command::request(Some((REFUND_ID, context.parameter())), body);
     command::submit_as_seen::<RecordReturn>(&context, request).await?;
+    Ok(context.back("money"))
+}
+
+/// `POST /desk/orders/{orderId}/answer`.
+pub async fn correct_answer(context: DeskContext) -> Result<HttpResponse, Problem> {
+    let body = command::object(&["refund", "answer"].map(|name| (name, context.field(name))));
+    let request = command::request(Some((ORDER_ID, context.parameter())), body);
+    command::submit_as_seen::<CorrectAnswer>(&context, request).await?;
     Ok(context.back("money"))
 }

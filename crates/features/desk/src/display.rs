@@ -160,6 +160,7 @@ pub fn command(name: &str) -> &str {
         "payments.create" => "Payment reported",
         "payments.reverse" | "reversals.create" => "Reversal reported",
         "refunds.return" | "refunds.record_return" => "Refund method recorded",
+        "refunds.correct_answer" => "Answer corrected",
         "refunds.create" => "Refund reported",
         "shipments.create" => "Shipment reported",
         // `shipments.put` is no command any more, but its operations are still stored.

@@ -26,6 +26,7 @@ mod forecast;
 mod issues;
 mod layout;
 mod links;
+mod manual_money;
 mod mapping;
 mod message;
 mod money;
@@ -89,6 +90,10 @@ pub fn configure(service: &mut web::ServiceConfig) {
             .route("/orders/{orderId}/erp", request::page(links::open_in_erp))
             .route("/orders/{orderId}/address", request::page(address::edit))
             .route("/orders/{orderId}/address", request::form(address::save))
+            .route(
+                "/orders/{orderId}/answer",
+                request::form(actions::correct_answer),
+            )
             .route("/orders/{orderId}/cancel", request::form(actions::cancel))
             .route("/orders/{orderId}/money", request::form(money::record))
             .route(

@@ -132,7 +132,7 @@ pub fn payment_methods(
 /// Our id of a refund that has bypassed the gateway, and a sentence about its money. An operator can
 /// correct that. `None` for any other refund, and for one that had no money to return.
 pub fn manual_refund(refund: &RefundEntry) -> Option<(String, &'static str)> {
-    if refund.split.waived == refund.refund.amount {
+    if refund.split.waived == refund.refund.amount || refund.split.repeats.is_some() {
         return None;
     }
 

@@ -16,6 +16,7 @@ use order_service::db::{self, Db, DbError};
 use order_service::id::{OperationId, OrderId, TenantId};
 use order_service::issues::{self, IssueCode, StoredIssue, dead_letters};
 use order_service::orders::history::{self, EventData, HistoryEvent};
+use order_service::orders::rows::manual_booking::{ManualBooking, ManualKind};
 use order_service::orders::rows::order::{self, Fulfilment, OrderRow, Status};
 use order_service::orders::rows::shipment::Shipment;
 use order_service::orders::stored_ledger;
@@ -29,6 +30,7 @@ use super::issues::dead_letter_view::{self, DeadLetterView};
 use super::issues::stored_view::{self, StoredIssueView};
 use super::layout::Layout;
 use super::links::{Links, Sites};
+use super::manual_money::{self, AnswerForm};
 use super::money_form::{self, MoneyForm, ReversalForm};
 use super::queries::{self, Entry};
 use super::request::{DeskContext, ok, render};
@@ -98,6 +100,8 @@ pub struct Transaction {
     repaid: Option<Decimal>,
     /// Our id of a refund that has bypassed the gateway, and how its money went back.
     manual_refund: Option<(String, &'static str)>,
+    /// Whether a refund counts as the same money as another entry, if an operator can change that.
+    answer: Option<AnswerForm>,
 }
 
 impl Delay {
@@ -174,6 +178,9 @@ impl Transaction {
                 -refund.amount,
                 refund.refunded_at,
             ),
+            EventData::ManualBooking { booking, .. } if !booking.is_withdrawn => {
+                return Some(Transaction::booked_by_hand(booking, ledger));
+            }
             _ => return None,
         };
         let detail = details
@@ -183,20 +190,57 @@ impl Transaction {
             .collect::<Vec<_>>()
             .join(", ");
         let entry = match &event.data {
-            EventData::Refund { refund_id, .. } => ledger.refund(refund_id),
+            EventData::Refund { refund_id, .. } => ledger.recorded_refund(refund_id),
             _ => None,
         };
+        let is_repeat = entry.is_some_and(|entry| entry.split.repeats.is_some());
         let repaid = entry
             .map(|entry| entry.split.repaid)
             .filter(|repaid| !repaid.is_zero());
         Some(Transaction {
             at: at.unwrap_or(event.at),
-            kind,
+            kind: if is_repeat {
+                "Refund, not counted"
+            } else {
+                kind
+            },
             detail,
             amount,
             repaid,
             manual_refund: entry.and_then(money_form::manual_refund),
+            answer: entry.and_then(|entry| AnswerForm::of(entry, ledger)),
         })
+    }
+
+    fn booked_by_hand(booking: &ManualBooking, ledger: &Ledger) -> Transaction {
+        let counted = booking.amount_in(&ledger.order().currency);
+        let detail = match counted {
+            Some(_) => "Booked by hand".to_owned(),
+            None => format!(
+                "Booked by hand with {}, which isn't counted",
+                manual_money::amount(booking)
+            ),
+        };
+        let amount = match booking.kind {
+            ManualKind::Payment => counted,
+            ManualKind::Refund | ManualKind::RefundBeforePayment => counted.map(|amount| -amount),
+        };
+        let entry = ledger
+            .refunds()
+            .iter()
+            .find(|one| one.key() == booking.subject);
+
+        Transaction {
+            at: booking.at,
+            kind: manual_money::kind(booking),
+            detail,
+            amount: amount.unwrap_or_default(),
+            repaid: entry
+                .map(|entry| entry.split.repaid)
+                .filter(|repaid| !repaid.is_zero()),
+            manual_refund: None,
+            answer: entry.and_then(|entry| AnswerForm::of(entry, ledger)),
+        }
     }
 }
 

@@ -16,6 +16,7 @@ use order_service::outbox::{Kind, State};
 use order_service::problem::Code;
 
 use super::display::{DisplayTime, capitalized, command, decision, receiver, sentence, subject};
+use super::manual_money;
 use super::queries::MessageSummary;
 
 pub mod effects;
@@ -362,6 +363,28 @@ fn line(event: HistoryEvent, effect: Option<&Effect>) -> Option<Line> {
                 ..plain
             }
         }
+        EventData::ManualBooking { client_id, booking } => Line {
+            title: format!(
+                "{} booked by hand: {}",
+                manual_money::kind(&booking),
+                manual_money::amount(&booking)
+            ),
+            by: client_id,
+            detail: if booking.is_withdrawn {
+                "It has been deleted since.".to_owned()
+            } else {
+                String::new()
+            },
+            ..plain
+        },
+        EventData::RefundAnswer {
+            client_id, answer, ..
+        } => Line {
+            title: "Refund clarified".to_owned(),
+            by: Some(client_id),
+            detail: manual_money::answer(answer).to_owned(),
+            ..plain
+        },
         EventData::Shipment {
             client_id,
             shipment,

@@ -351,6 +351,7 @@ impl Ledger {
     ///
     /// If that refund was booked by hand, staff have settled it. So only the 10 that the reversal
     /// explains become unreturned, and nobody is asked to return the other 40 again.
+    /// [`ReturnedVia::Unknown`] takes such answers back, so that all of it counts as returned.
     fn set_returned_via(&mut self, subject: &str, via: ReturnedVia) -> Result<(), LedgerRejection> {
         if let Some(repeat) = self.repeats.iter_mut().find(|one| one.key() == subject) {
             repeat.refund.returned_via = Some(via);
@@ -367,7 +368,9 @@ impl Ledger {
         let is_returned_now = !matches!(via, ReturnedVia::NotAtAll | ReturnedVia::Unknown);
 
         if let Some(booking) = &mut entry.booking {
-            booking.unreturned = if is_returned_now {
+            booking.unreturned = if via == ReturnedVia::Unknown {
+                Decimal::ZERO
+            } else if is_returned_now {
                 taken_by_reversal.max(Decimal::ZERO)
             } else {
                 let unexplained = (balance.reversed - balance.unreturned).max(Decimal::ZERO);
