@@ -457,6 +457,46 @@ async fn a_placeholder_is_no_date(world: World) {
     assert_undated().await;
 }
 
+#[db_test(either)]
+async fn money_that_goes_back_later_counts_in_its_own_month(world: World) {
+    let shop = client(&world);
+    let at = "2025-06-15T12:00:00Z";
+    let id = post(&shop, "/v1/orders", &order("1", Some(at))).await;
+    let payment =
+        json!({"orderId": id, "amount": 226, "currency": "EUR", "method": "bacs", "paidAt": at});
+    post(&shop, "/v1/payments", &payment).await;
+    let refund = json!({"orderId": id, "amount": 30, "currency": "EUR", "refundedAt": at, "returnedVia": "unknown"});
+    let refund = shop
+        .post("/v1/refunds", "refund", &refund)
+        .await
+        .expect(201)
+        .json();
+    let path = format!(
+        "/v1/refunds/{}/return",
+        refund["refundId"].as_str().unwrap()
+    );
+
+    let operator = Operator::new(&world).await;
+    for (via, in_june, in_this_month) in [
+        ("dashboard", true, false),
+        ("none", false, false),
+        ("bank", false, true),
+    ] {
+        shop.post(&path, via, &json!({"returnedVia": via}))
+            .await
+            .expect(200);
+
+        for (name, has_payout) in [("2025-06", in_june), ("", in_this_month)] {
+            let page = month(&operator, name).await;
+            let mut rows = html::select(&page, ".shop tbody tr")
+                .into_iter()
+                .map(html::plain);
+            let is_listed = rows.any(|row| row == "Paid back · bacs | -30.00");
+            assert_eq!(is_listed, has_payout, "{via}: {page}");
+        }
+    }
+}
+
 /// One line of 119.00 that includes any tax, but states none.
 fn order_with_totals(number: &str, totals: Value) -> Value {
     let mut order = order(number, Some("2025-11-15T12:00:00Z"));

@@ -13,6 +13,7 @@ use model::refund::Refund;
 use model::time::is_impossible;
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::id::TenantId;
+use order_service::orders::rows::correction::RefundReturn;
 use order_service::orders::rows::order::{self, OrderRow};
 use order_service::orders::rows::{correction, refund};
 use order_service::orders::stored_ledger;
@@ -378,12 +379,39 @@ fn money(
 
     let paid_by_hand_at = ledger.paid_by_hand_at().unwrap_or(ordered_at);
     entries.push(entry(paid_by_hand_at, by_hand, method.clone()));
+    let mut answers = Vec::new();
+    if !ledger.refunds().is_empty() {
+        answers = correction::refund_returns(db, tenant_id, row)?;
+    }
     for (refund, at) in ledger.refunds().iter().zip(refunded_at) {
-        entries.push(entry(*at, -refund.moved(), method.clone()));
+        for (at, amount) in payouts(refund, *at, &answers) {
+            entries.push(entry(at, -amount, method.clone()));
+        }
     }
     let reversed_at = correction::reversal_dates(db, tenant_id, row)?;
     for (reversed, at) in ledger.reversals().iter().zip(reversed_at) {
         entries.push(entry(at, -reversed.reversal.amount, method.clone()));
     }
     Ok(entries)
+}
+
+/// When the money of a refund went back: with the latest answers that say so, or else with the
+/// refund. Money that a later answer calls unreturned has never moved, and so is in no month.
+fn payouts(
+    refund: &RefundEntry,
+    refunded_at: Timestamp,
+    answers: &[RefundReturn],
+) -> Vec<(Timestamp, Decimal)> {
+    let mut payouts = Vec::new();
+    let mut undated = refund.moved();
+
+    for answer in answers.iter().rev() {
+        if answer.refund == refund.key() && answer.moved > Decimal::ZERO {
+            let amount = answer.moved.min(undated);
+            undated -= amount;
+            payouts.push((answer.at, amount));
+        }
+    }
+    payouts.push((refunded_at, undated));
+    payouts
 }
