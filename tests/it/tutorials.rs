@@ -32,7 +32,8 @@ enum Sections {
 
 /// Which sections of a page need nothing but the service. A new tutorial is followed in full.
 fn sections_to_follow(page: &str) -> Option<Sections> {
-    let (tutorials, _) = INDEX.split_once("\n# Tasks").expect("tasks follow them");
+    let (_, chapters) = INDEX.split_once("\n# Tutorials").expect("they come first");
+    let (tutorials, _) = chapters.split_once("\n# Tasks").expect("tasks follow them");
 
     match page {
         "../README.md" => Some(Sections::AllExcept(&["Reset the demo"])),
