@@ -30,7 +30,7 @@ impl Shop {
         let erp = FakeErp::start();
         relay::connect(world, TENANT, &erp, "resend");
         world.database().execute(
-            r#"UPDATE connections SET options = '{"unknownOutcome":"resend","accepts":["order.amended","order.held","order.released","refund.withdrawn"]}'
+            r#"UPDATE connections SET options = '{"unknownOutcome":"resend","accepts":"all"}'
             WHERE destination = 'erp'"#,
         );
 

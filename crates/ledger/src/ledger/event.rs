@@ -291,7 +291,7 @@ impl Ledger {
     }
 
     /// Rejects a refund that is higher than what can still be refunded.
-    pub(super) fn check_refundable(&self, refund: &Refund) -> Result<(), LedgerRejection> {
+    fn check_refundable(&self, refund: &Refund) -> Result<(), LedgerRejection> {
         let refundable = self.refundable();
         if refund.amount > refundable {
             return Err(LedgerRejection::RefundTooHigh(refundable));

@@ -158,7 +158,13 @@ impl Ledger {
 
         self.repeats.remove(index);
         if self.original_of(&repeat).is_some() {
-            self.check_refundable(&repeat.refund)?;
+            // An edit or a reversal may have come since, so only the impossible is rejected.
+            let balance = self.balance();
+            let left = balance.paid.max(balance.total.unwrap_or_default()) - balance.refunded;
+            let left = left.max(self.refundable());
+            if repeat.refund.amount > left {
+                return Err(LedgerRejection::RefundTooHigh(left));
+            }
         } else {
             for other in &mut self.repeats {
                 if other.split.repeats == repeat.split.repeats {
