@@ -166,8 +166,9 @@ async fn a_wrong_answer_is_corrected_at_the_desk_and_stays_in_the_history(world:
     assert_eq!(balance(&world).await, ["15", "0"]);
     assert_eq!(codes(&world), NO_ISSUES);
 
-    let (desk, order_id) = operator(&world);
-    let history = desk.get(&format!("/v1/orders/{order_id}/history")).await;
+    let (_, order_id) = operator(&world);
+    let auditor = world.caller(TENANT, "auditor", &["operations:read"]);
+    let history = auditor.get(&format!("/v1/orders/{order_id}/history")).await;
     let history = history.expect(200).json();
     let all = |pointer: &str| -> Vec<Value> {
         let events = history["events"].as_array().expect("a list").iter();
