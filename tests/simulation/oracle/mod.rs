@@ -559,6 +559,19 @@ pub fn check_issues(facts: &Facts, open: &[Issue]) -> Result<(), Violation> {
 
     let found = differences(facts);
     for difference in &found {
+        // The units of a refund in doubt may stay on a delivery, as long as that is stopped.
+        let is_held_for_answer = *difference == Difference::TooManyGoods
+            && open
+                .iter()
+                .any(|issue| issue.code == IssueCode::RefundMayBeDuplicate)
+            && facts
+                .sale
+                .as_ref()
+                .is_some_and(|sale| !sale.goods.is_leaving());
+        if is_held_for_answer {
+            continue;
+        }
+
         if !open.iter().any(|issue| difference.is_concern_of(issue)) {
             return Err(Violation::Silence(*difference));
         }
