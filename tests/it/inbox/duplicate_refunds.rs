@@ -125,7 +125,7 @@ async fn asked_about_mug(world: &World) -> Shop {
 #[db_test]
 async fn the_same_money_is_credited_once_and_its_mug_does_not_ship(world: World) {
     let shop = asked_about_mug(&world).await;
-    assert_snapshot!(text(&world), @"The shop's refund 90 (10.00 EUR) has the same amount as an earlier refund, so it hasn't been credited yet. That money was recorded as returned outside the shop. The goods are being held in the warehouse. Check with your bank or payment provider. Are both the same money, or did the customer receive both?");
+    assert_snapshot!(text(&world), @"The shop's refund 90 (10.00 EUR) has the same amount as an earlier refund, so it hasn't been credited yet. Its sales order in the ERP is SO-1. That money was recorded as returned outside the shop. The goods are being held in the warehouse. Check with your bank or payment provider. Are both the same money, or did the customer receive both?");
 
     answer(&world, "same_money").await;
     world.database().execute("DELETE FROM issues");
