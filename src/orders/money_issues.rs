@@ -122,7 +122,10 @@ pub(super) fn may_be_disputed(ledger: &Ledger) -> bool {
     let balance = ledger.balance();
 
     // The inbox also holds an order that the shop calls refunded, although a part of it remains.
-    let is_refunded_in_shop = balance.total.is_some_and(|total| balance.refunded >= total);
+    let repeated: Decimal = ledger.repeats().iter().map(|one| one.refund.amount).sum();
+    let is_refunded_in_shop = balance
+        .total
+        .is_some_and(|total| balance.refunded + repeated >= total);
 
     // An unpaid rest is the first reason to stop the goods, but it does not explain the hold.
     let is_stopped_for_money = matches!(
@@ -280,6 +283,11 @@ fn may_be_reversal(refund: &RefundEntry, ledger: &Ledger) -> Option<Issue> {
 
 /// A question for each refund whose money the customer has yet to get.
 fn not_returned(ledger: &Ledger) -> Vec<Issue> {
+    // A refund in doubt may be that very money.
+    if ledger.repeats().iter().any(RefundEntry::is_in_doubt) {
+        return Vec::new();
+    }
+
     let mut left = ledger.balance().still_to_return();
 
     // A reversal may have taken the money of some refunds. A refund of exactly the rest is the one
