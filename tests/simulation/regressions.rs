@@ -1221,3 +1221,50 @@ fn a_payout_that_was_booked_without_its_name_is_not_cancelled_as_a_mistake() {
     ];
     assert_properties_hold(setup, &steps);
 }
+
+#[test]
+fn the_other_issues_wait_for_the_answer_about_a_duplicate_refund() {
+    let by_hand = |how| Event::RefundByHand(10, how);
+    let charged_back = Event::Chargeback(10, Dispute::OnHold);
+
+    for (ordered, erp, events) in [
+        (
+            [1, 0],
+            Erp::FollowsDesiredState,
+            &[
+                by_hand(ManualReturn::Bank),
+                ShipAll,
+                by_hand(ManualReturn::Dashboard),
+            ][..],
+        ),
+        (
+            [2, 1],
+            Erp::FollowsLedger,
+            &[by_hand(ManualReturn::Bank), Event::RefundAmount(10)],
+        ),
+        (
+            [2, 1],
+            Erp::FollowsMessages,
+            &[by_hand(ManualReturn::Dashboard), RefundPiece(0)],
+        ),
+        (
+            [2, 1],
+            Erp::FollowsDesiredState,
+            &[
+                RefundPiece(0),
+                by_hand(ManualReturn::NotAtAll),
+                RefundPiece(1),
+                charged_back,
+                RefundPiece(0),
+            ],
+        ),
+    ] {
+        let setup = Setup {
+            ordered,
+            erp,
+            ..BY_CARD
+        };
+        let steps: Vec<Step> = events.iter().copied().map(Step::plain).collect();
+        assert_properties_hold(setup, &steps);
+    }
+}

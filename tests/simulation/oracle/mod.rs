@@ -428,7 +428,10 @@ pub fn check_harm(facts: &Facts, open: &[Issue]) -> Result<(), Violation> {
     if money::is_paid_out_twice(facts, books) {
         return Err(Violation::PaidOutTwice);
     }
-    if books.is_money_untouched && money::differs(facts, books) {
+
+    // The payout of a refund in doubt has to wait for the answer.
+    let is_waiting = question_about_duplicate(open).is_some();
+    if books.is_money_untouched && !is_waiting && money::differs(facts, books) {
         return Err(Violation::MoneyNotBooked);
     }
     Ok(())
@@ -553,22 +556,30 @@ fn has_manual_refund(shop: &Shop) -> bool {
     shop.refunds.iter().any(|refund| refund.by_hand.is_some())
 }
 
+fn question_about_duplicate(open: &[Issue]) -> Option<&Issue> {
+    open.iter()
+        .find(|issue| issue.code == IssueCode::RefundMayBeDuplicate)
+}
+
+/// The units of a refund in doubt may stay on a delivery, if that is stopped or staff are told to
+/// stop it.
+fn are_goods_stopped_for_answer(facts: &Facts, open: &[Issue]) -> bool {
+    let is_stopped = facts
+        .sale
+        .as_ref()
+        .is_some_and(|sale| !sale.goods.is_leaving());
+
+    question_about_duplicate(open)
+        .is_some_and(|question| is_stopped || question.text().contains("Stop the delivery"))
+}
+
 /// No silence, and no false alarm.
 pub fn check_issues(facts: &Facts, open: &[Issue]) -> Result<(), Violation> {
     check_harm(facts, open)?;
 
     let found = differences(facts);
     for difference in &found {
-        // The units of a refund in doubt may stay on a delivery, as long as that is stopped.
-        let is_held_for_answer = *difference == Difference::TooManyGoods
-            && open
-                .iter()
-                .any(|issue| issue.code == IssueCode::RefundMayBeDuplicate)
-            && facts
-                .sale
-                .as_ref()
-                .is_some_and(|sale| !sale.goods.is_leaving());
-        if is_held_for_answer {
+        if *difference == Difference::TooManyGoods && are_goods_stopped_for_answer(facts, open) {
             continue;
         }
 
