@@ -62,6 +62,7 @@ fn only_the_corrected_field_changes(back: Back) {
                 browser.click(form).await;
 
                 // The amount has the focus, so these digits are no shortcuts.
+                browser.shows("#money [name=amount]:focus").await;
                 let focused = browser
                     .driver
                     .active_element()

@@ -200,7 +200,8 @@ function openLinkedForm() {
   if (!fold) return;
   fold.open = true;
   fold.scrollIntoView();
-  focusForm(fold);
+  // The browser moves the focus to the fragment, as late as the next frame.
+  requestAnimationFrame(() => setTimeout(focusForm, 0, fold));
 }
 
 // Reads the address before `cleanAddress` changes it.
