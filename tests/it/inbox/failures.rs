@@ -202,7 +202,8 @@ async fn a_failed_purchase_is_imported_before_its_custom_status(world: World) {
     send_unpaid(&world, &shop).await;
     shop.send_order(&at(8, "packing", false)).await;
     recover(&world).await;
-    assert_eq!((world.count("orders"), codes(&world)), (2, Vec::new()));
+    assert_eq!(world.count("orders"), 2);
+    assert!(has_only(&world, "unknown_status"), "its goods still wait");
 }
 
 #[db_test(either)]

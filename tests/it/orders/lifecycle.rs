@@ -78,7 +78,9 @@ const FROM_THE_SHOP: &[Row<ShopCase>] = &[
     (|c| c.ours == Ours::Missing && c.shop == Shop::Cancelled && (!c.paid || c.refunds == Refunds::Full), ""),
     (|c| c.ours == Ours::Missing && c.shop == Shop::Cancelled && c.paid && c.refunds != Refunds::Full, "!paid_not_refunded"),
 
-    (|c| c.goes_on() && matches!(c.shop, Shop::Pending | Shop::Processing | Shop::Custom), ""),
+    (|c| c.goes_on() && matches!(c.shop, Shop::Pending | Shop::Processing), ""),
+    (|c| c.goes_on() && c.shop == Shop::Custom && !c.has_waiting_goods(), ""),
+    (|c| c.goes_on() && c.shop == Shop::Custom && c.has_waiting_goods(), "!unknown_status"),
     (|c| c.shop == Shop::Edited && matches!(c.ours, Ours::Accepted | Ours::Rejected), "change"),
     (|c| c.shop == Shop::Edited && matches!(c.ours, Ours::Held | Ours::Confirmed), "amend"),
     (|c| c.shop == Shop::Paid && c.goes_on(), "paid"),
@@ -485,6 +487,10 @@ impl ShopCase {
 
     fn goes_on(self) -> bool {
         self.is_active() && !self.is_refunded_early()
+    }
+
+    fn has_waiting_goods(self) -> bool {
+        self.ours == Ours::Held && !self.paid && self.shipped != Fulfilment::Shipped
     }
 
     fn was_cancelled_in_shop(self) -> bool {

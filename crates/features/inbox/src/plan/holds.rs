@@ -102,7 +102,8 @@ impl InboxPlanner<'_> {
     pub(super) fn check_unknown_status(&mut self, ours: &OurOrder) {
         let current = &self.facts.current;
         let is_unknown = current.stage == Stage::Unknown && !current.on_hold && !current.deleted;
-        if !is_unknown || !self.keeps_waiting(ours) {
+        let has_goods = ours.ledger.fulfilment() != Fulfilment::Shipped;
+        if !is_unknown || !has_goods || !self.keeps_waiting(ours) {
             return;
         }
 
