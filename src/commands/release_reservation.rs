@@ -5,7 +5,7 @@ use model::body::{Body, Empty};
 use super::create_reservation::reservation_path;
 use super::{Command, Method, Spec};
 use crate::access::api_key::Scope;
-use crate::db;
+use crate::db::{self, DbError};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
@@ -61,6 +61,17 @@ impl Command for ReleaseReservation {
                 Err(already_released(found, path).into())
             }
         }
+    }
+
+    /// An expired reservation is released although the request is rejected. The clock may be ahead,
+    /// and the reservation would then hold its stock again.
+    fn on_rejection(tx: &mut Tx<'_>, problem: &Problem) -> Result<(), DbError> {
+        if problem.code == Code::ReservationAlreadyReleased {
+            tx.extend_lock_timeout()?;
+            let reservation_id = tx.request.intent.parameter("reservationId");
+            reservation::release(tx.db, &tx.request.tenant_id, reservation_id, tx.now)?;
+        }
+        Ok(())
     }
 }
 
