@@ -185,9 +185,9 @@ mod tests {
         let (start, mut spacing) = (Instant::now(), Spacing::default());
         let (mut used, mut lookups, mut refused_messages) = (0, 0, 0);
 
-        for tenths in 0..36_000 {
+        for tenths in 0..36_000_u32 {
             let now = start + tenths * SECOND / 10;
-            if tenths % 300 == 0 {
+            if tenths.is_multiple_of(300) {
                 used = 0;
             }
             if tenths % 100 == 99 {
