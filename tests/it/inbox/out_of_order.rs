@@ -144,7 +144,7 @@ async fn older_order_without_lines_is_refetched(world: World) {
 }
 
 #[db_test(either)]
-async fn a_late_purchase_ends_the_issue_of_a_custom_status(world: World) {
+async fn a_late_purchase_imports_an_order_in_a_custom_status(world: World) {
     let (shop, inbox) = (Woo::connect(&world), inbox(&world, &[]));
     for (late, orders) in [
         (at(9, "packed", false), 0),
@@ -155,9 +155,10 @@ async fn a_late_purchase_ends_the_issue_of_a_custom_status(world: World) {
         work(&world, &inbox).await;
         assert_eq!(
             (world.count("orders"), has_only(&world, "unknown_status")),
-            (orders, orders == 0)
+            (orders, true)
         );
     }
+    assert!(super::text(&world).starts_with("The goods are still waiting for payment"));
 }
 
 #[db_test(either)]

@@ -40,8 +40,19 @@ async fn upgrade_quietly(dialect: Dialect, fields: Value, sql: &str) -> Database
         "UPDATE shop_orders SET snapshot = '{order}', status = '{status}' {OF_ORDER}; {sql}"
     ));
 
-    let before = effects(&database);
+    let goods_and_messages = || {
+        [
+            "SELECT order_id, status, held, on_hold, fulfilment FROM orders ORDER BY 1",
+            "SELECT message_id, state FROM outbox ORDER BY 1",
+        ]
+        .map(|query| database.rows(query))
+    };
+    let stored = goods_and_messages();
     migrate(&config(database.url(), &[]).database).expect("the migrations apply");
+    assert_eq!(goods_and_messages(), stored);
+
+    // The migrations give money that was booked by hand its own rows.
+    let before = effects(&database);
     assert_eq!(database.count("inbox_events WHERE due_at IS NOT NULL"), 0);
     let was_late = can_be_late(&database);
 
