@@ -123,7 +123,8 @@ fn a_rejection_is_final_once_a_person_has_cleared_the_doubt() {
 fn a_leased_message_is_left_alone_by_other_workers() {
     let database = &with_message();
     let send_beside_another_worker = || {
-        assert!(deliver(database, Duration::from_mins(1), &missing, &accept).is_empty());
+        let calls = deliver(database, Duration::from_mins(1), &missing, &accept);
+        assert_eq!(calls, [""; 0]);
         accept()
     };
 

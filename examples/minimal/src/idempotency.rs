@@ -103,7 +103,7 @@ fn replay_or_conflict(db: &mut Db, request: &Request) -> QueryResult<Result<Outc
         .optional()?;
 
     // A claim is invisible until it commits.
-    let Some(operation) = committed.and_then(|operation| operation.as_of(now)) else {
+    let Some(operation) = committed.and_then(|operation| operation.remaining_at(now)) else {
         return Ok(Err(KeyError::InProgress));
     };
 
@@ -187,7 +187,7 @@ pub fn find(db: &mut Db, client_id: &str, id: &str) -> QueryResult<Option<Operat
         .first(db)
         .optional()?;
 
-    Ok(found.and_then(|operation| operation.as_of(now)))
+    Ok(found.and_then(|operation| operation.remaining_at(now)))
 }
 
 /// Deletes expired keys and responses. This only frees up space and never affects a response.
@@ -423,7 +423,7 @@ pub struct Operation {
 
 impl Operation {
     /// What's left of the operation at `now`. It expires on time, even if the cleanup is late.
-    fn as_of(mut self, now: NaiveDateTime) -> Option<Self> {
+    fn remaining_at(mut self, now: NaiveDateTime) -> Option<Self> {
         let has_passed = |end: Option<NaiveDateTime>| end.is_some_and(|end| end <= now);
 
         if has_passed(self.response_expires_at) {
