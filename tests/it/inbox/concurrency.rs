@@ -67,9 +67,10 @@ async fn a_slow_process_does_not_undo_a_later_event(world: World) {
     assert_eq!(
         (
             world.count("orders WHERE document LIKE '%Elsewhere%'"),
-            world.count("refunds")
+            world.count("refunds WHERE booked_by_hand"),
+            world.count("refunds WHERE NOT booked_by_hand")
         ),
-        (1, 0)
+        (1, 1, 0)
     );
 }
 

@@ -123,7 +123,9 @@ async fn a_payment_that_an_operator_has_booked_is_never_sent(world: World) {
     expire(&world);
     shop.send_order(&at(10, "processing", true)).await;
     work(&world, &inbox(&world, &[])).await;
-    assert_eq!((world.count("payments"), codes(&world)), (0, Vec::new()));
+    assert_eq!((world.count("payments"), codes(&world)), (1, Vec::new()));
+    assert_eq!(world.count("payments WHERE booked_by_hand"), 1);
+    assert_eq!(world.count("outbox WHERE kind = 'payment.received'"), 0);
 }
 
 #[db_test(either)]

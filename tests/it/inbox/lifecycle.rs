@@ -255,7 +255,8 @@ async fn a_payment_follows_a_delayed_change_unless_an_operator_has_booked_it(wor
             json!(["2", "accepted", "17.5"])
         ]
     );
-    assert_eq!(world.count("payments"), 1);
+    assert_eq!(world.count("payments WHERE booked_by_hand"), 1);
+    assert_eq!(world.count("payments WHERE NOT booked_by_hand"), 1);
     assert!(has_only(&world, "payment_due") && text(&world).contains("1.00 EUR"));
     resolve(&world, "TRUE", IssueResolution::Close);
 

@@ -133,8 +133,9 @@ async fn a_refund_that_an_operator_has_booked_is_never_sent(world: World) {
 
     shop.send("05d").await;
     work(&world, &inbox).await;
-    let refunds = world.rows("SELECT external_refund_id FROM refunds");
+    let refunds = world.rows("SELECT external_refund_id FROM refunds WHERE NOT booked_by_hand");
     assert_eq!(refunds, [json!({"external_refund_id": "32"})]);
+    assert_eq!(world.count("refunds WHERE booked_by_hand"), 1);
     assert_eq!(codes(&world), ["refunded_goods_open"]);
 }
 

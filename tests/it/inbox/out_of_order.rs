@@ -426,8 +426,10 @@ async fn a_payment_is_sent_when_an_operator_takes_over_its_refund(world: World) 
     work(&world, &inbox).await;
     assert_eq!(
         (orders(&world), world.count("refunds"), codes(&world)),
-        (vec![json!(["1001", "accepted", "7.5"])], 0, Vec::new())
+        (vec![json!(["1001", "accepted", "7.5"])], 1, Vec::new())
     );
+    assert_eq!(world.count("refunds WHERE booked_by_hand"), 1);
+    assert_eq!(world.count("outbox WHERE kind = 'refund.created'"), 0);
 }
 
 #[db_test(either)]
