@@ -11,10 +11,12 @@ use support::world::{TENANT, World};
 
 use super::after_export::{column, operator, save, settle};
 use super::balance::mugs;
+use super::incomplete::blank;
 use super::poll::{self, Api};
 use super::{codes, text};
 
 const QUESTION: &str = "refund_may_be_duplicate";
+const CANCELLATIONS: &str = "outbox WHERE kind = 'order.cancelled'";
 const NO_ISSUES: [&str; 0] = [];
 
 struct Shop {
@@ -144,6 +146,43 @@ async fn separate_money_is_credited_after_the_answer(world: World) {
     assert_eq!(codes(&world), NO_ISSUES);
     assert_eq!(shop.refunds_sent(), 2);
     assert_eq!(shop.desired(), json!(["10", "2", true]));
+}
+
+/// 20 EUR have gone back, and the last 10 are in doubt. Returns the shop's refunds too.
+async fn asked_about_rest(world: &World) -> (Shop, [Value; 2]) {
+    let shop = Shop::with_paid_order(world).await;
+    let refunds = [refund(91, true), refund_of_mug(90)];
+    shop.lists(world, 9, &refunds[1..]).await;
+    shop.lists(world, 10, &refunds).await;
+    return_by_bank(world).await;
+
+    assert_eq!(world.count(CANCELLATIONS), 0);
+    (shop, refunds)
+}
+
+#[db_test(either)]
+async fn separate_money_that_refunds_the_rest_cancels_the_order(world: World) {
+    let _shop = asked_about_rest(&world).await;
+    answer(&world, "separate_money").await;
+
+    assert_eq!(world.count(CANCELLATIONS), 1);
+}
+
+#[db_test(either)]
+async fn separate_money_cancels_nothing_while_an_edit_is_pending(world: World) {
+    let (shop, refunds) = asked_about_rest(&world).await;
+    let raised = |hour| {
+        let mut order = mugs(hour, "processing", 4);
+        order["refunds"] = json!(refunds);
+        order
+    };
+
+    save(&world, &shop.woo, &blank(&raised(11))).await;
+    answer(&world, "separate_money").await;
+    save(&world, &shop.woo, &raised(12)).await;
+
+    assert_eq!(world.count(CANCELLATIONS), 0);
+    assert_eq!(shop.desired()[0], "10");
 }
 
 #[db_test(either)]

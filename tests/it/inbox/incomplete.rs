@@ -15,7 +15,7 @@ fn without_lines(order: &mut Value) {
 }
 
 /// The order as the shop shows it without `wp_postmeta`.
-fn blank(whole: &Value) -> Value {
+pub(super) fn blank(whole: &Value) -> Value {
     let mut order = whole.clone();
     (order["order_key"], order["billing"]) = ("".into(), json!({"last_name": "", "email": ""}));
     (order["date_paid_gmt"], order["date_completed_gmt"]) = (Value::Null, Value::Null);
