@@ -148,6 +148,22 @@ async fn separate_money_is_credited_after_the_answer(world: World) {
     assert_eq!(shop.desired(), json!(["10", "2", true]));
 }
 
+#[db_test(either)]
+async fn a_refund_in_doubt_does_not_cancel_the_order(world: World) {
+    let shop = Shop::with_paid_order(&world).await;
+    shop.lists(&world, 9, &[refund(90, true)]).await;
+    return_by_bank(&world).await;
+    shop.lists(&world, 10, &[refund_of_mug(91), refund(90, true)])
+        .await;
+
+    assert!(codes(&world).contains(&QUESTION.to_owned()));
+    assert_eq!(world.count(CANCELLATIONS), 0);
+
+    answer(&world, "same_money").await;
+    assert_eq!(world.count(CANCELLATIONS), 0);
+    assert_eq!(shop.desired()[0], "10");
+}
+
 /// 20 EUR have gone back, and the last 10 are in doubt. Returns the shop's refunds too.
 async fn asked_about_rest(world: &World) -> (Shop, [Value; 2]) {
     let shop = Shop::with_paid_order(world).await;
