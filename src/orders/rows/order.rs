@@ -269,6 +269,7 @@ pub(crate) fn duplicate(
 /// A row of `orders`.
 #[derive(Clone, Debug, Queryable, Selectable)]
 #[diesel(table_name = orders)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a column")]
 pub struct OrderRow {
     /// Unique within the tenant. Not the shop's id, which is `external_order_id`.
     pub order_id: OrderId,
