@@ -342,7 +342,7 @@ impl Story {
                 invoiced.1 = 0;
             }
             Habit::Redo => {
-                later.extend([Kind::Credits, Kind::Turnover].map(|kind| (invoiced, kind, last)))
+                later.extend([Kind::Credits, Kind::Turnover].map(|kind| (invoiced, kind, last)));
             }
         }
 
