@@ -252,7 +252,7 @@ async fn the_page_has_a_guests_name_a_cancellations_reason_and_a_parcels_date(wo
             .contains("Cancellation requested by anna Reason: Ordered twice."),
         "{page}"
     );
-    assert!(html::select(&page, "#unpaid").is_empty());
+    assert_eq!(html::select(&page, "#unpaid"), [""; 0]);
 
     let parcel =
         json!({"orderId": ids[1], "externalShipmentId": "1", "shippedAt": "2026-03-02T10:00:00Z"});

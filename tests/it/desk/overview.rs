@@ -163,7 +163,10 @@ async fn a_refund_waits_for_the_erp_and_its_order_still_has_its_difference(world
         .execute("UPDATE outbox SET state = 'delivered'");
     check(&world, &order_id, "INV/1", "27");
     let operator = Operator::new(&world).await;
-    assert!(html::select(&operator.page("/desk").await, "#awaiting").is_empty());
+    assert_eq!(
+        html::select(&operator.page("/desk").await, "#awaiting"),
+        [""; 0]
+    );
 
     let refund = json!({"orderId": order_id, "amount": 5, "currency": "EUR"});
     shop.post("/v1/refunds", "r", &refund).await.expect(201);
