@@ -70,7 +70,8 @@ impl Trade<'_> {
 
     /// The operator cancels an order, which the ERP will decline.
     async fn cancel_in_vain(&self, order_id: &str) {
-        self.erp.script(&[Step::Reject("It's packed.")]);
+        let too_late = Step::Reject("It's packed.");
+        self.erp.always("order.cancelled", too_late);
         let path = format!("/desk/orders/{order_id}/cancel");
         self.operator
             .post(&path, &[("reason", "Asked.")])
@@ -187,6 +188,9 @@ async fn closing_sends_what_the_preview_says_for_every_issue_code(world: World) 
         html::select(&preview, ".issues li").len(),
         3 * IssueCode::ALL.len()
     );
+
+    let releasing = preview.matches("Closing this issue would let the goods ship.");
+    assert_eq!(releasing.count(), IssueCode::ALL.len());
 
     assert_eq!(trade.confirm(&preview).await, "/desk/issues?done=closed");
     assert_eq!(trade.queued(), announced(&preview));
