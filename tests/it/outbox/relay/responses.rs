@@ -211,7 +211,7 @@ async fn an_operator_can_have_an_acknowledged_order_sent_again(world: World) {
         let (_, lost) = trade
             .sell(&[Step::Respond(
                 200,
-                r#"{"error":"The workflow has failed."}"#,
+                r#"{"message":"The workflow has failed."}"#,
             )])
             .await;
         let issue = trade.issue_of(&lost).await.expect("it has an issue");
