@@ -219,7 +219,7 @@ fn date_filters_ignore_the_browsers_time_zone() {
                 browser.run(&script).await;
                 browser.click("Filter").await;
                 // Only a filtered page has the link that clears the filters.
-                browser.shows(&format!("#filters:has(a) + #orders {result}")).await;
+                browser.shows(&format!("#filter-fold:has(a) + #orders {result}")).await;
                 assert_eq!(browser.run("return document.querySelector('[name=from]').value").await, json!(day));
             }
 

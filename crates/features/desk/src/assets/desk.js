@@ -208,6 +208,8 @@ function openLinkedForm() {
 const hasSignedInAgain = new URLSearchParams(location.search).get("done") === "expired";
 
 function onPageShow({ persisted }) {
+  // The browser has kept the response to a form, such as a review that may have been confirmed since.
+  if (persisted && document.querySelector("link[rel=canonical]")) return location.reload();
   const isRevisit = persisted || performance.getEntriesByType("navigation")[0]?.type !== "navigate";
   if (isRevisit || hasSignedInAgain) restoreDrafts();
   showSelection();
