@@ -9,6 +9,7 @@
 //! <https://sqlite.org/wal.html#avoiding_excessively_large_wal_files>. [`keep_small`] makes one.
 
 use std::fmt::Display;
+use std::io::{self, ErrorKind};
 use std::mem;
 use std::path::Path;
 use std::time::Duration;
@@ -87,7 +88,7 @@ fn checkpoint(
 ) -> Result<WalCheckpointOutcome, DbError> {
     match conn.wal_checkpoint(None, mode) {
         // Diesel has no error kind for this.
-        Err(error) if error.to_string().starts_with("disk I/O error") => {
+        Err(error) if error.to_string().starts_with("disk I/O error") && !has_hit_quota() => {
             // The last connection to close would run another checkpoint, and delete the WAL. This
             // one therefore stays open until the process exits.
             let empty = SqliteConnection::establish(":memory:").expect("it needs no file");
@@ -97,6 +98,16 @@ fn checkpoint(
         }
         result => Ok(result?),
     }
+}
+
+/// Whether this thread's last system call was refused for a quota or a limit on the size of files.
+/// SQLite reports that as an I/O error, but it's a full disk: the pages are still in the WAL, and the
+/// next checkpoint writes them again.
+fn has_hit_quota() -> bool {
+    matches!(
+        io::Error::last_os_error().kind(),
+        ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge
+    )
 }
 
 /// Truncates the WAL of `file` whenever it is too large or the disk is full. Other checkpoints

@@ -39,6 +39,11 @@ struct Traced {
 impl Traced {
     /// `suffix` selects the file, and `fault` is the rest of strace's `inject` option.
     fn new(database: &Database, suffix: &str, fault: &str) -> Traced {
+        Traced::watching("fsync,fdatasync", database, suffix, fault)
+    }
+
+    /// Watches other system calls than the syncs.
+    fn watching(calls: &str, database: &Database, suffix: &str, fault: &str) -> Traced {
         needs::program("strace");
         let traced = Traced {
             directory: tempfile::tempdir().expect("a directory"),
@@ -47,7 +52,7 @@ impl Traced {
         // With -D the program keeps the process id of the script, so it can be killed.
         let script = format!(
             "#!/bin/sh\nexec strace -D -f -qq -o '{}' -P '{}{suffix}' -e signal=none \
-             -e trace=fsync,fdatasync -e inject=fsync,fdatasync:{fault} '{}' \"$@\"\n",
+             -e trace={calls} -e inject={calls}:{fault} '{}' \"$@\"\n",
             traced.directory.path().join("syncs").display(),
             database.url().trim_start_matches("sqlite://"),
             process::binary().display(),
@@ -348,6 +353,27 @@ fn a_failed_checkpoint_after_a_commit_stops_the_service_needs_strace() {
 #[test]
 fn a_failed_truncation_of_a_large_wal_stops_the_service_needs_strace() {
     prove_that_a_failed_checkpoint_stops_the_service(65 << 20, None);
+}
+
+#[test]
+fn a_checkpoint_that_exceeds_a_quota_does_not_stop_the_service_needs_strace() {
+    let (database, api_key) = database();
+    let traced = Traced::watching("pwrite64", &database, "", "error=EDQUOT");
+    let server = Process::serve_with(&traced.program(), database.url(), &[]);
+
+    block_on(async {
+        let shop = Caller::new(server.address(), Some(api_key));
+        database.execute(
+            "PRAGMA wal_autocheckpoint = 0; CREATE TABLE large AS SELECT zeroblob(17 << 20)",
+        );
+
+        for name in ["first", "second"] {
+            let created = shop.post("/v1/orders", name, &order(name)).await;
+            created.expect(201);
+        }
+    });
+
+    assert_ne!(traced.failures(), 0, "no checkpoint has run");
 }
 
 #[test]
