@@ -39,7 +39,7 @@ model::body! {
 
 /// The answer that an operator can give about this refund in place of the one that counts now.
 ///
-/// A refund that the ERP has got is corrected by saying how its money went back, or by deleting it.
+/// A refund that the ERP has is corrected by saying how its money went back, or by deleting it.
 #[must_use]
 pub fn other_answer(refund: &RefundEntry, ledger: &Ledger) -> Option<Answer> {
     if refund.split.is_same_money {

@@ -19,7 +19,7 @@ model::token_enum! {
         NeverReturned = "never",
         /// The refund only records a reversal or an earlier refund in the shop.
         SameMoney = "same_money",
-        /// The customer has got the money of both.
+        /// The customer has received the money of both.
         SeparateMoney = "separate_money",
         /// The excess payment has really arrived, so the customer is to get the excess back.
         Twice = "twice",

@@ -266,7 +266,7 @@ fn change_by_hand(
         changes.extend(change_of_goods_to_ship(line_id, before, after));
     }
 
-    // The ERP has got the original refund without the pieces that its repeat names.
+    // The ERP has the original refund without the units that its repeat lists.
     if let LedgerEvent::RefundCompared {
         key,
         is_same_money: true,

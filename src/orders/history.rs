@@ -141,7 +141,7 @@ pub enum RefundAnswer {
     Returned(ReturnedVia),
     /// It's the money of a reversal or of an earlier refund.
     SameMoney,
-    /// The customer has got it as well as that money.
+    /// The customer has received it as well as that money.
     SeparateMoney,
 }
 

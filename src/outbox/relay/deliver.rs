@@ -643,7 +643,7 @@ impl<T: Transport> Attempt<'_, T> {
         }
     }
 
-    /// Whether the ERP may have got this order or money before the restore.
+    /// Whether the ERP may have received this order or money before the restore.
     fn may_be_copy(&self, dating: Dating) -> bool {
         match (dating, self.leased.connection.order_at_restore) {
             (Dating::AfterRestore, _) | (Dating::Undated, OrderAtRestore::New) => false,

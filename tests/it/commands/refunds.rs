@@ -393,7 +393,7 @@ async fn a_shop_reads_back_the_refunds_of_an_order(world: World) {
         json!({"refunds": []})
     );
 
-    // Each operation links to its refund, also after the response has expired.
+    // Each operation links to its refund, even after the response has expired.
     let mut results = Vec::new();
     for name in ["first", "second"] {
         let made = refund(&teller, name, order_id, "1", Some(name))
