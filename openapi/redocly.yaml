@@ -1,4 +1,4 @@
-# Settings of `make check-contract`. Everything that Redocly recommends, except one rule:
+# Settings of `make test-contract`. Everything that Redocly recommends, except one rule:
 extends: [recommended]
 rules:
   # /healthz, /readyz and /openapi.json need no key and take no input; no 4xx is theirs.

@@ -45,7 +45,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test MATRIX=1, test-breaks, test-clients, check-contract, test-desk, test-erp, test-shop]
+        target: [test MATRIX=1, test-breaks, test-clients, test-contract, test-desk, test-erp, test-shop]
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5

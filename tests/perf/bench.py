@@ -1,7 +1,7 @@
 """`make bench`: the service's throughput, compared with the database alone writing the same rows.
 
 The measurements are interleaved and repeated three times, so that a noisy machine affects all alike.
-`QUICK=1` runs one short round and only prints; `ONLY=backlog` runs one part. `AGAINST=binary` also compares
+`--quick` runs one short round and only prints; `ONLY=backlog` runs one part. `--against BINARY` also compares
 the service with another build, and `checks.py` describes `ONLY=checks`, which includes `ONLY=statements`.
 `orders_a_day.py` describes `ONLY=day`, and `busy_tenants.py` `ONLY=tenants`. `ONLY=rates` leaves all these out.
 A run fails if a result that it writes to the page is beyond its limit.
@@ -365,7 +365,7 @@ def main():
             table = report.table(head, compare(postgres, seconds, pairs, other))
             print(table, flush=True)
             if not asked.quick:
-                report.put("make bench AGAINST", f"{machine}, {pairs} pairs.\n\n{table}")
+                report.put("make bench ONLY=against", f"{machine}, {pairs} pairs.\n\n{table}")
         limited = measure_checks(postgres, asked) if "checks".startswith(asked.only) else []
         if not asked.quick and any(name.startswith(asked.only) for name in ("checks", "statements")):
             limited += count_statements(asked)

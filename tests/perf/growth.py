@@ -1,7 +1,6 @@
-"""`make bench-growth`: large tables, the cost of the retention job, and 1,000 long polls.
+"""`make bench ONLY=growth`: large tables, the cost of the retention job, and 1,000 long polls.
 
-Needs PostgreSQL 15 or later, and 6.5 GB of disk per million orders. `ROWS="100000 200000"` sets the sizes, and
-`ONLY=desk` measures only the desk.
+Needs PostgreSQL 15 or later, and 6.5 GB of disk per million orders. `ONLY=desk` measures only the desk.
 """
 
 import argparse
@@ -144,7 +143,7 @@ def write_desk(postgres, model):
     """Measures the desk, and writes its section of the page."""
     table = report.table([f"{DESK:,} orders", "median", "slowest"], desk(postgres, model, DESK))
     print(table)
-    report.put("make bench-growth ONLY=desk", f"{report.machine(postgres)}.\n\n{table}")
+    report.put("make bench ONLY=desk", f"{report.machine(postgres)}.\n\n{table}")
 
 
 def cleaner(postgres, model, keys):
@@ -221,7 +220,7 @@ def main():
             report.table(["", "memory", "threads", "database connections", "open files"], long_polls(postgres)),
         ]
     print("\n\n".join(tables))
-    report.put("make bench-growth", "\n\n".join([f"{machine}.", *tables]))
+    report.put("make bench ONLY=growth", "\n\n".join([f"{machine}.", *tables]))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""`make bench-idle`: the CPU time that PostgreSQL spends on tenants that do nothing.
+"""`make bench ONLY=idle`: the CPU time that PostgreSQL spends on tenants that do nothing.
 
 Two services run side by side, on a database with one tenant and on one with a thousand. Each tenant has a receiver that
 reports its sales, and one settled order from yesterday whose next check is days away.
@@ -109,7 +109,7 @@ def main():
     print(section)
 
     if program == PROGRAM.resolve():
-        report.put("make bench-idle", section)
+        report.put("make bench ONLY=idle", section)
     if per_minute[TENANTS] > CEILING * per_minute[1]:
         raise SystemExit(f"beyond the limit of {CEILING} times one tenant")
 

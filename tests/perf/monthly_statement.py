@@ -1,4 +1,4 @@
-"""`make bench-statement`: the monthly statement for 100,000 orders among 1,000,000, on both databases.
+"""`make bench ONLY=month`: the monthly statement for 100,000 orders among 1,000,000, on both databases.
 
 Two hundred orders go through the API, the sandbox ERP and their checks. Their rows in `orders` and `statement_orders`
 are then copied onto earlier days, each posted two days after it was placed. A statement reads no other table that
@@ -168,7 +168,7 @@ def main() -> None:
     too_slow = any(requests[0][1].seconds >= MAX_SECONDS for requests in results.values())
     too_large = any(cost.memory >= MAX_MIB for requests in results.values() for _, cost in requests)
     if copies == COPIES:
-        report.put("make bench-statement", f"{machine}.\n\n{table}")
+        report.put("make bench ONLY=month", f"{machine}.\n\n{table}")
     if too_slow or too_large:
         raise SystemExit("the statement is beyond its limits")
 

@@ -1,4 +1,4 @@
-"""`make bench-wide`: times the API's routes, the desk and the commands at two sizes, on both databases.
+"""`make bench ONLY=wide`: times the API's routes, the desk and the commands at two sizes, on both databases.
 
 The run fails if ten times the data makes an operation on one order or page more than twice as slow, or one on all
 rows more than twelve times as slow. Desk pages are found by following links. Routes and commands that no step calls
@@ -214,7 +214,7 @@ def main() -> None:
         return
 
     if orders == ORDERS:
-        report.put("make bench-wide", f"{machine}.\n\n{report.table(head, slowest_first[:10])}")
+        report.put("make bench ONLY=wide", f"{machine}.\n\n{report.table(head, slowest_first[:10])}")
     if faults:
         raise SystemExit(f"{len(faults)} operations failed or are beyond the limit")
 

@@ -1,4 +1,4 @@
-"""The commands, for `make bench-wide`."""
+"""The commands, for `make bench ONLY=wide`."""
 
 import base64
 import hashlib

@@ -1,4 +1,4 @@
-"""Generates a shop's year of orders for `make bench-wide`, through the API and the sandbox ERP, from a fixed seed."""
+"""Generates a shop's year of orders for `make bench ONLY=wide`, through the API and the sandbox ERP, from a fixed seed."""
 
 import http.client
 import itertools

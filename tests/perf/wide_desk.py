@@ -1,4 +1,4 @@
-"""The desk's pages and forms, for `make bench-wide`."""
+"""The desk's pages and forms, for `make bench ONLY=wide`."""
 
 import html
 import re

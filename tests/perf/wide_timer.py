@@ -1,4 +1,4 @@
-"""The stopwatch of `make bench-wide`."""
+"""The stopwatch of `make bench ONLY=wide`."""
 
 import re
 import time

@@ -10,7 +10,7 @@ set -eu
 PYTHON_GENERATOR_VERSION=0.29.1
 
 root=$(pwd)
-tools=$root/target/check-contract
+tools=$root/target/test-contract
 bin=$tools/node_modules/.bin
 clients=$root/tests/tools/generated-clients
 document=$root/openapi/openapi.json

@@ -1,4 +1,4 @@
-//! Measures what the service costs Odoo. `make bench-odoo` runs this, and prints the figures.
+//! Measures what the service costs Odoo. `make bench ONLY=odoo` runs this, and prints the figures.
 //!
 //! The CPU time is that of Odoo's server, without PostgreSQL and without the work of staff.
 //!
@@ -167,7 +167,7 @@ fn order_of_new_customer(number: u32) -> Value {
 }
 
 #[test]
-#[ignore = "a measurement, which `make bench-odoo` runs"]
+#[ignore = "a measurement, which `make bench ONLY=odoo` runs"]
 fn the_life_of_an_order() {
     let count: u32 = number_or("ORDERS", 40);
 
@@ -314,7 +314,7 @@ impl<'a> Script<'a> {
 }
 
 #[test]
-#[ignore = "a measurement, which `make bench-odoo` runs"]
+#[ignore = "a measurement, which `make bench ONLY=odoo` runs"]
 fn a_shipment_overtakes_a_burst_of_invoices() {
     let count: u32 = number_or("INVOICES", 500);
 

@@ -103,7 +103,7 @@ fn every_command_documents_its_key_ttl_and_conflicts() {
     }
 }
 
-/// `make check-contract` shows the effect of both rules with a real generator.
+/// `make test-contract` shows the effect of both rules with a real generator.
 #[test]
 fn a_generated_client_may_omit_defaults_and_can_read_the_order_id() {
     let document = made();
