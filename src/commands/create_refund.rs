@@ -19,7 +19,7 @@ use crate::id::TenantId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
-use crate::issues::{self, IssueCode};
+use crate::issues;
 use crate::orders::rows::order::{OrderRow, read};
 use crate::orders::rows::refund::{self, Refund, RefundRow};
 use crate::orders::unrecorded_money::MoneyKind;
@@ -278,13 +278,11 @@ pub(super) fn compare(
     let tenant_id = &tx.request.tenant_id;
     let ledger = stored_ledger::load(tx.db, tenant_id, &order)?;
 
-    // The shop's edit may have raised the total, so the inbox decides whether the order ends.
-    let (order, ledger) = match issue_of_pending_edit(tx, &order)? {
-        Some(code) => {
-            issues::recheck_if(tx.db, tenant_id, &order, code)?;
-            (order, ledger)
-        }
-        None => cancel_if_refunded(tx, order, ledger, &event)?,
+    // An edit may have raised the shop's total, so the inbox decides whether its order ends.
+    let (order, ledger) = if issues::recheck_snapshot(tx.db, tenant_id, &order)? {
+        (order, ledger)
+    } else {
+        cancel_if_refunded(tx, order, ledger, &event)?
     };
     let update = Update::of_ledger(tx.db, tenant_id, &order, ledger, event)?;
     let has_message = apply(tx, &order, &update)?;
@@ -296,21 +294,6 @@ pub(super) fn compare(
         return Ok(compare(tx, order, returned)? || has_message);
     }
     Ok(has_message)
-}
-
-/// The code of an issue, open or closed, which says that the order may lack an edit of its shop.
-fn issue_of_pending_edit(tx: &mut Tx<'_>, order: &OrderRow) -> Result<Option<IssueCode>, DbError> {
-    for code in [
-        IssueCode::OrderChanged,
-        IssueCode::ChangeConflict,
-        IssueCode::OrderUnreadable,
-        IssueCode::OrderIncomplete,
-    ] {
-        if issues::exists_for(tx.db, &tx.request.tenant_id, order, code)? {
-            return Ok(Some(code));
-        }
-    }
-    Ok(None)
 }
 
 /// Counts the repeat of a refund that has just been withdrawn, if it has one. Returns whether a

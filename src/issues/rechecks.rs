@@ -7,7 +7,7 @@ use diesel::prelude::*;
 use super::IssueCode;
 use super::stored::{exists_for, is_open};
 use crate::connections::shop::events::{self, Source};
-use crate::connections::shop::{self, OrderKey};
+use crate::connections::shop::{self, OrderKey, snapshots};
 use crate::db::schema::{issues, orders};
 use crate::db::{Db, DbError, LOCK_WAIT};
 use crate::id::TenantId;
@@ -43,6 +43,25 @@ pub(crate) fn recheck_if(
     }
 
     evaluate_again(db, &key, Source::Recheck)
+}
+
+/// Queues a recheck of an order if the inbox has a snapshot of it from a connected shop. Returns
+/// whether it has.
+pub(crate) fn recheck_snapshot(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &OrderRow,
+) -> Result<bool, DbError> {
+    let Some(key) = OrderKey::of(tenant_id, order) else {
+        return Ok(false);
+    };
+    let has_snapshot = snapshots::find(db, &key)?.is_some_and(|row| row.snapshot.is_some());
+    if !has_snapshot || shop::find(db, tenant_id, &key.channel)?.is_none() {
+        return Ok(false);
+    }
+
+    events::enqueue(db, &key, Source::Recheck, String::new())?;
+    Ok(true)
 }
 
 /// The orders, of all tenants, that have changed in the service since one of their open issues was

@@ -89,6 +89,8 @@ pub struct Service {
     pub version: i64,
     /// The version for which the inbox has last planned.
     pub checked_version: i64,
+    /// Whether an answer has left it to the inbox to end the order.
+    is_recheck_queued: bool,
     pub now: Timestamp,
     pub erp: Capabilities,
     bookkeeping: Bookkeeping,
@@ -150,6 +152,7 @@ impl Service {
             announces_cancellation: false,
             version: 1,
             checked_version: 0,
+            is_recheck_queued: false,
             now: Timestamp::default(),
             erp,
             bookkeeping,
@@ -278,16 +281,7 @@ impl Service {
         self.mark_as_closed(question);
 
         if let Some(event) = questions::event_of_answer(question, answer) {
-            let ends_order = question.code == IssueCode::RefundMayBeDuplicate
-                && self.ledger.state().cancelled_by().is_none()
-                && self
-                    .ledger
-                    .apply(&event)
-                    .unwrap()
-                    .should_cancel_as_refunded(0.into());
-            if ends_order {
-                self.cancel(CancelledBy::Operator).unwrap();
-            }
+            self.is_recheck_queued |= question.code == IssueCode::RefundMayBeDuplicate;
             self.apply(&event).unwrap();
             return;
         }
@@ -449,6 +443,7 @@ impl Service {
         };
         self.store_issues(raised);
         self.checked_version = self.version;
+        self.is_recheck_queued = false;
         if self.bug == Some(Bug::CancelsWhenMarkedRefunded)
             && self.snapshot.stage == Stage::Refunded
         {
@@ -581,6 +576,7 @@ impl Service {
     pub fn wants_recheck(&self) -> bool {
         let mut issues = self.issues.0.iter();
         issues.any(|(_, state)| *state == IssueState::Open)
+            || self.is_recheck_queued
             || matches!(self.ledger.state(), OrderState::CancelDeclined(_))
     }
 }

@@ -42,8 +42,12 @@ impl Shop {
 
     /// The shop lists these refunds, newest first.
     async fn lists(&self, world: &World, hour: u8, refunds: &[Value]) {
+        self.saves(world, mugs(hour, "processing", 3), refunds)
+            .await;
+    }
+
+    async fn saves(&self, world: &World, mut order: Value, refunds: &[Value]) {
         self.api.with(|api| api.refunds = refunds.to_vec());
-        let mut order = mugs(hour, "processing", 3);
         order["refunds"] = json!(refunds);
         save(world, &self.woo, &order).await;
     }
@@ -79,6 +83,10 @@ fn refund(id: u32, is_through_gateway: bool) -> Value {
     json!({"id": id, "total": "-10.00", "refunded_payment": is_through_gateway})
 }
 
+fn half(id: u32, is_through_gateway: bool) -> Value {
+    json!({"id": id, "total": "-15.00", "refunded_payment": is_through_gateway})
+}
+
 fn refund_of_mug(id: u32) -> Value {
     let mut refund = refund(id, false);
     refund["line_items"] = json!([{
@@ -88,10 +96,10 @@ fn refund_of_mug(id: u32) -> Value {
     refund
 }
 
-async fn return_by_bank(world: &World) {
+async fn return_by_bank(world: &World, amount: &str) {
     let (_, order_id) = operator(world);
     let refund =
-        json!({"orderId": order_id, "amount": "10", "currency": "EUR", "returnedVia": "bank"});
+        json!({"orderId": order_id, "amount": amount, "currency": "EUR", "returnedVia": "bank"});
     let bank = world.caller(TENANT, "bank", &["payments:write"]);
     bank.post("/v1/refunds", "bank", &refund).await.expect(201);
     settle(world).await;
@@ -115,7 +123,7 @@ async fn answer(world: &World, answer: &str) {
 /// 10 EUR go back by bank, and the shop then lists a refund of a mug.
 async fn asked_about_mug(world: &World) -> Shop {
     let shop = Shop::with_paid_order(world).await;
-    return_by_bank(world).await;
+    return_by_bank(world, "10").await;
     shop.lists(world, 9, &[refund_of_mug(90)]).await;
 
     assert_eq!(codes(world), [QUESTION]);
@@ -148,32 +156,24 @@ async fn separate_money_is_credited_after_the_answer(world: World) {
     assert_eq!(shop.desired(), json!(["10", "2", true]));
 }
 
-#[db_test(either)]
-async fn a_refund_in_doubt_does_not_cancel_the_order(world: World) {
-    let shop = Shop::with_paid_order(&world).await;
-    shop.lists(&world, 9, &[refund(90, true)]).await;
-    return_by_bank(&world).await;
-    shop.lists(&world, 10, &[refund_of_mug(91), refund(90, true)])
-        .await;
+/// Half of the price has gone back by bank, and the shop then lists a refund of the same amount.
+async fn asked_about_rest(world: &World) -> Shop {
+    let shop = Shop::with_paid_order(world).await;
+    return_by_bank(world, "15").await;
+    shop.lists(world, 9, &[half(90, false)]).await;
 
-    assert!(codes(&world).contains(&QUESTION.to_owned()));
+    assert_eq!(codes(world), [QUESTION]);
     assert_eq!(world.count(CANCELLATIONS), 0);
-
-    answer(&world, "same_money").await;
-    assert_eq!(world.count(CANCELLATIONS), 0);
-    assert_eq!(shop.desired()[0], "10");
+    shop
 }
 
-/// 20 EUR have gone back, and the last 10 are in doubt. Returns the shop's refunds too.
-async fn asked_about_rest(world: &World) -> (Shop, [Value; 2]) {
-    let shop = Shop::with_paid_order(world).await;
-    let refunds = [refund(91, true), refund_of_mug(90)];
-    shop.lists(world, 9, &refunds[1..]).await;
-    shop.lists(world, 10, &refunds).await;
-    return_by_bank(world).await;
+#[db_test(either)]
+async fn a_refund_in_doubt_does_not_cancel_the_order(world: World) {
+    let shop = asked_about_rest(&world).await;
+    answer(&world, "same_money").await;
 
     assert_eq!(world.count(CANCELLATIONS), 0);
-    (shop, refunds)
+    assert_eq!(shop.desired(), json!(["15", "3", true]));
 }
 
 #[db_test(either)]
@@ -185,17 +185,38 @@ async fn separate_money_that_refunds_the_rest_cancels_the_order(world: World) {
 }
 
 #[db_test(either)]
-async fn separate_money_cancels_nothing_while_an_edit_is_pending(world: World) {
-    let (shop, refunds) = asked_about_rest(&world).await;
-    let raised = |hour| {
-        let mut order = mugs(hour, "processing", 4);
-        order["refunds"] = json!(refunds);
-        order
-    };
-
-    save(&world, &shop.woo, &blank(&raised(11))).await;
+async fn separate_money_cancels_the_order_after_its_snapshot_has_expired(world: World) {
+    let _shop = asked_about_rest(&world).await;
+    world
+        .database()
+        .execute("UPDATE shop_orders SET snapshot = NULL");
     answer(&world, "separate_money").await;
-    save(&world, &shop.woo, &raised(12)).await;
+
+    assert_eq!(world.count(CANCELLATIONS), 1);
+}
+
+fn raised(hour: u8) -> Value {
+    let mut order = mugs(hour, "processing", 4);
+    order["refunds"] = json!([half(90, false)]);
+    order
+}
+
+#[db_test(either)]
+async fn separate_money_cancels_nothing_while_an_edit_waits_in_the_inbox(world: World) {
+    let shop = asked_about_rest(&world).await;
+    shop.woo.send_order(&raised(10)).await;
+    answer(&world, "separate_money").await;
+
+    assert_eq!(world.count(CANCELLATIONS), 0);
+    assert_eq!(shop.desired()[0], "10");
+}
+
+#[db_test(either)]
+async fn separate_money_cancels_nothing_while_an_edit_is_unreadable(world: World) {
+    let shop = asked_about_rest(&world).await;
+    save(&world, &shop.woo, &blank(&raised(10))).await;
+    answer(&world, "separate_money").await;
+    save(&world, &shop.woo, &raised(11)).await;
 
     assert_eq!(world.count(CANCELLATIONS), 0);
     assert_eq!(shop.desired()[0], "10");
