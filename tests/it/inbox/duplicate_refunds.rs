@@ -195,6 +195,53 @@ async fn separate_money_cancels_the_order_after_its_snapshot_has_expired(world: 
     assert_eq!(world.count(CANCELLATIONS), 1);
 }
 
+/// Staff refund half of the price manually, and pay that in the provider's dashboard, which adds the
+/// other half in the shop.
+async fn marked_refunded(world: &World, is_first_seen_alone: bool) -> Shop {
+    let shop = Shop::with_paid_order(world).await;
+    let refunds = [half(91, true), half(90, false)];
+    if is_first_seen_alone {
+        shop.lists(world, 9, &refunds[1..]).await;
+    }
+    shop.saves(world, mugs(10, "refunded", 3), &refunds).await;
+
+    assert!(codes(world).contains(&QUESTION.to_owned()));
+    assert_eq!(world.count(CANCELLATIONS), 0);
+    assert_eq!(shop.desired(), json!(["15", "3", false]));
+    shop
+}
+
+#[db_test(either)]
+async fn an_order_that_a_duplicate_has_marked_refunded_ships_once_that_is_deleted(world: World) {
+    let shop = marked_refunded(&world, true).await;
+    answer(&world, "same_money").await;
+    assert_eq!(codes(&world), ["goods_stopped"]);
+
+    shop.lists(&world, 11, &[half(90, false)]).await;
+    assert_eq!(codes(&world), NO_ISSUES);
+    assert_eq!(world.count(CANCELLATIONS), 0);
+    assert_eq!(shop.desired(), json!(["15", "3", true]));
+}
+
+#[db_test(either)]
+async fn an_order_that_is_marked_refunded_is_cancelled_only_after_the_answer(world: World) {
+    let _shop = marked_refunded(&world, false).await;
+    answer(&world, "separate_money").await;
+
+    assert_eq!(world.count(CANCELLATIONS), 1);
+    assert_eq!(codes(&world), NO_ISSUES);
+}
+
+#[db_test(either)]
+async fn two_halves_through_the_gateway_cancel_the_order_and_need_nobody(world: World) {
+    let shop = Shop::with_paid_order(&world).await;
+    let refunds = [half(91, true), half(90, true)];
+    shop.saves(&world, mugs(9, "refunded", 3), &refunds).await;
+
+    assert_eq!(world.count(CANCELLATIONS), 1);
+    assert_eq!(codes(&world), NO_ISSUES);
+}
+
 fn raised(hour: u8) -> Value {
     let mut order = mugs(hour, "processing", 4);
     order["refunds"] = json!([half(90, false)]);

@@ -89,15 +89,6 @@ impl Ledger {
         ))
     }
 
-    /// Whether a shop's refund of this amount may repeat money that was returned outside the shop.
-    #[must_use]
-    pub fn has_returned_outside_shop(&self, amount: Decimal) -> bool {
-        self.refunds.iter().any(|entry| {
-            let is_of_shop = entry.booking.is_some() || entry.refund.external_refund_id.is_some();
-            !is_of_shop && entry.has_bypassed_gateway() && entry.refund.amount == amount
-        })
-    }
-
     /// Whether a repeat in doubt names pieces, which must not leave before the answer.
     pub(super) fn has_goods_in_doubt(&self) -> bool {
         let mut repeats = self.repeats.iter();

@@ -258,16 +258,10 @@ impl InboxPlanner<'_> {
         let refunds_fit = self.unrecorded_refunds(ours) <= ours.ledger.refundable();
         let has_deleted_refund = self.refunds_no_longer_listed(ours).next().is_some();
 
-        // Whether such a refund counts is known only once it is recorded.
-        let may_have_repeat = self.listed_refunds().any(|refund| {
-            !ours.has_refund(&refund.id) && ours.ledger.has_returned_outside_shop(refund.amount)
-        });
-
         !self.facts.current.deleted
             && self.has_same_total(ours)
             && refunds_fit
             && !has_deleted_refund
-            && !may_have_repeat
     }
 
     /// When the shop made its last refund, at the latest. Without the refunds' dates, this is the

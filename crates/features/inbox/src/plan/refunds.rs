@@ -3,12 +3,13 @@
 //! A snapshot *lists* its refunds with their amounts. Their lines and dates have to be *fetched*
 //! from the shop's API. A refund is *recorded* once our ledger has it.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use connector::shop::{ShopRefund, Stage};
-use ledger::OrderState;
+use ledger::{LedgerEvent, OrderState};
 use model::order::Order;
-use model::refund::ReturnedVia;
+use model::refund::{Refund, RefundedLine, ReturnedVia};
 use order_service::db;
 use order_service::issues::{Issue, IssueCode, IssueState, OrderForm, refund_subject};
 use order_service::orders::rows::manual_booking::{
@@ -203,7 +204,7 @@ impl<'a> InboxPlanner<'a> {
         }
 
         let subject = self.refund_subject(id);
-        if ours.is_refund_booked_by_hand(&subject) || self.is_refund_left_to_operator(&subject) {
+        if self.is_refund_settled_by_operator(ours, &subject) {
             self.keep_issues_where(|issue, _| issue.subject == subject);
             return;
         }
@@ -220,6 +221,11 @@ impl<'a> InboxPlanner<'a> {
                 self.raise(issue.detail(reason));
             }
         }
+    }
+
+    /// Whether an operator has booked the refund with this subject, or is to do so.
+    fn is_refund_settled_by_operator(&self, ours: &OurOrder, subject: &str) -> bool {
+        ours.is_refund_booked_by_hand(subject) || self.is_refund_left_to_operator(subject)
     }
 
     /// Whether the refund with this subject is an operator's task, so that the service must never
@@ -457,7 +463,7 @@ impl<'a> InboxPlanner<'a> {
         }
     }
 
-    /// The sum of the shop's refunds that our ledger does not have yet.
+    /// The sum of the shop's refunds that our ledger does not have yet, and is going to count.
     ///
     /// The shop lists refunds of 10, 20 and 30. The service has sent the 10, and an operator has
     /// booked the 20 by hand. That leaves 30.
@@ -488,7 +494,52 @@ impl<'a> InboxPlanner<'a> {
             .map(|entry| entry.refund.amount)
             .sum();
 
-        (not_sent - booked_by_hand).max(Decimal::ZERO)
+        (not_sent - booked_by_hand - self.unrecorded_repeats(ours)).max(Decimal::ZERO)
+    }
+
+    /// The sum of the refunds that are still to be sent, and that the ledger is going to set aside
+    /// because each may be the same money as an earlier one.
+    fn unrecorded_repeats(&self, ours: &OurOrder) -> Decimal {
+        let ids = &self.facts.current.refund_ids;
+        if ids.len() > MAX_REFUNDS {
+            return Decimal::ZERO;
+        }
+
+        let mut ledger = Cow::Borrowed(&ours.ledger);
+        let mut sum = Decimal::ZERO;
+        for id in ids.iter().filter(|id| !ours.has_refund(id)) {
+            let mut known = self.fetched_refunds().chain(self.listed_refunds());
+            let Some(shops) = known.find(|one| one.id == *id && !one.amount.is_zero()) else {
+                continue;
+            };
+            if self.is_refund_settled_by_operator(ours, &self.refund_subject(id)) {
+                continue;
+            }
+
+            let items = shops.lines.iter().map(|line| RefundedLine {
+                line_id: line.line_id.clone(),
+                qty: line.qty,
+                amount: Some(line.amount),
+            });
+            let refund = Refund {
+                order_id: ours.order_id.to_string(),
+                amount: shops.amount,
+                currency: ledger.order().currency.clone(),
+                external_refund_id: Some(id.clone()),
+                reason: None,
+                items: items.collect(),
+                taxes: Vec::new(),
+                refunded_at: shops.refunded_at,
+                returned_via: self.returned_via(shops),
+            };
+            if let Ok(next) = ledger.apply(&LedgerEvent::Refunded(id.clone(), refund)) {
+                if next.refund(id).is_none() {
+                    sum += shops.amount;
+                }
+                ledger = Cow::Owned(next);
+            }
+        }
+        sum
     }
 
     /// Sends the refunds that the shop has made before an edit which is still to be applied.
