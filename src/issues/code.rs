@@ -656,14 +656,14 @@ issue_codes! {
         forms: &[OrderForm::Reversal],
     }
 
-    /// A question: is a refund the same money as an earlier one that bypassed the gateway?
+    /// A question: is a refund the same money as an earlier one?
     RefundMayBeDuplicate = "refund_may_be_duplicate" {
         owner: Owner::Ledger,
         closing: Closing::Permanent,
         urgency: Urgency::Alert,
         heading: heading::REFUND,
-        problem: "The shop's refund {value}{amount} has the same amount as an earlier refund, so \
-                  it hasn't been credited yet.",
+        problem: "Refund {value}{amount} has the same amount as an earlier refund, so it hasn't \
+                  been credited yet.",
         advice: "Check with your bank or payment provider. Are both the same money, or did the \
                  customer receive both?",
         answers: &[Answer::SameMoney, Answer::SeparateMoney],

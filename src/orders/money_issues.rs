@@ -225,7 +225,7 @@ fn may_be_duplicates(ledger: &Ledger, about_goods: &str) -> Vec<Issue> {
         };
         let mut detail = match (&original.booking, &original.refund.external_refund_id) {
             (Some(_), _) => "That refund was booked by hand.".to_owned(),
-            (None, Some(id)) => format!("That is refund {id}, which bypassed the payment gateway."),
+            (None, Some(id)) => format!("That is the shop's refund {id}."),
             (None, None) => "That money was recorded as returned outside the shop.".to_owned(),
         };
         if ledger.stop() == Some(Stop::RefundInDoubt) {

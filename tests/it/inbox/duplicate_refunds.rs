@@ -135,7 +135,7 @@ async fn asked_about_mug(world: &World) -> Shop {
 #[db_test]
 async fn the_same_money_is_credited_once_and_its_mug_does_not_ship(world: World) {
     let shop = asked_about_mug(&world).await;
-    assert_snapshot!(text(&world), @"The shop's refund 90 (10.00 EUR) has the same amount as an earlier refund, so it hasn't been credited yet. Its sales order in the ERP is SO-1. That money was recorded as returned outside the shop. The goods are being held in the warehouse. Check with your bank or payment provider. Are both the same money, or did the customer receive both?");
+    assert_snapshot!(text(&world), @"Refund 90 (10.00 EUR) has the same amount as an earlier refund, so it hasn't been credited yet. Its sales order in the ERP is SO-1. That money was recorded as returned outside the shop. The goods are being held in the warehouse. Check with your bank or payment provider. Are both the same money, or did the customer receive both?");
 
     answer(&world, "same_money").await;
     world.database().execute("DELETE FROM issues");
@@ -154,6 +154,28 @@ async fn separate_money_is_credited_after_the_answer(world: World) {
     assert_eq!(codes(&world), NO_ISSUES);
     assert_eq!(shop.refunds_sent(), 2);
     assert_eq!(shop.desired(), json!(["10", "2", true]));
+}
+
+#[db_test(either)]
+async fn money_that_is_recorded_after_the_shops_refund_is_credited_once(world: World) {
+    let shop = Shop::with_paid_order(&world).await;
+    shop.lists(&world, 9, &[refund_of_mug(90)]).await;
+    return_by_bank(&world, "10").await;
+    assert_eq!(codes(&world), [QUESTION]);
+
+    answer(&world, "same_money").await;
+    assert_eq!(shop.refunds_sent(), 1);
+    assert_eq!(shop.desired(), json!(["20", "2", true]));
+}
+
+#[db_test(either)]
+async fn another_amount_that_is_recorded_after_the_shops_refund_needs_nobody(world: World) {
+    let shop = Shop::with_paid_order(&world).await;
+    shop.lists(&world, 9, &[refund_of_mug(90)]).await;
+    return_by_bank(&world, "4").await;
+
+    assert_eq!(codes(&world), NO_ISSUES);
+    assert_eq!(shop.desired(), json!(["16", "2", true]));
 }
 
 /// Half of the price has gone back by bank, and the shop then lists a refund of the same amount.

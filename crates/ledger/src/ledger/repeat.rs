@@ -1,8 +1,9 @@
 //! A refund that may be the same money as an earlier one.
 //!
 //! An operator records 5 that went back by bank transfer, and a colleague then notes the same 5 in
-//! the shop. Or staff pay a manual refund in the provider's dashboard, which adds a second one. Such
-//! a *repeat* is recorded, but counts in no sum unless an operator says that it is separate money.
+//! the shop, or the other way round. Or staff pay a manual refund in the provider's dashboard, which
+//! adds a second one. Such a *repeat* is recorded, but counts in no sum unless an operator says that
+//! it is separate money.
 
 use model::refund::{Refund, RefundedLine, ReturnedVia};
 use rust_decimal::Decimal;
@@ -15,6 +16,10 @@ impl RefundEntry {
     #[must_use]
     pub fn is_in_doubt(&self) -> bool {
         self.split.repeats.is_some() && !self.split.is_same_money
+    }
+
+    fn is_of_shop(&self) -> bool {
+        self.booking.is_some() || self.refund.external_refund_id.is_some()
     }
 
     fn has_bypassed_gateway(&self) -> bool {
@@ -96,19 +101,27 @@ impl Ledger {
             && repeats.any(|repeat| repeat.is_in_doubt() && has_quantity(&repeat.refund.items))
     }
 
-    /// Sets a shop's new refund aside if it may repeat an earlier one. Returns whether it does.
+    /// Sets a new refund aside if it may repeat an earlier one. Returns whether it does.
     pub(super) fn set_aside_if_repeat(&mut self, id: &str, refund: &Refund) -> bool {
-        if refund.external_refund_id.is_none() {
-            return false;
-        }
+        let is_of_shop = refund.external_refund_id.is_some();
+        let has_bypassed_gateway = refund
+            .returned_via
+            .is_some_and(|via| via != ReturnedVia::Gateway);
 
         let original = self.refunds.iter().rfind(|earlier| {
             let has_granted_money = earlier.split.waived < earlier.refund.amount;
             let are_both_for_goods =
                 has_quantity(&earlier.refund.items) && has_quantity(&refund.items);
 
+            // Whoever records money outside the shop sees the earlier such records.
+            let may_be_same_money = if is_of_shop {
+                earlier.has_bypassed_gateway()
+            } else {
+                earlier.is_of_shop() && (earlier.has_bypassed_gateway() || has_bypassed_gateway)
+            };
+
             earlier.refund.amount == refund.amount
-                && earlier.has_bypassed_gateway()
+                && may_be_same_money
                 && has_granted_money
                 && !are_both_for_goods
         });
@@ -257,6 +270,32 @@ mod tests {
                 "{first:?} {second:?}"
             );
             assert_eq!(ledger.repeats().len(), usize::from(is_set_aside));
+        }
+    }
+
+    #[test]
+    fn money_that_is_recorded_outside_the_shop_may_repeat_only_a_refund_of_the_shop() {
+        let outside_shop = |id: &str, amount: u32, via: &str| {
+            let body = format!(
+                r#"{{"orderId":"o","currency":"EUR","amount":"{amount}","returnedVia":"{via}"}}"#
+            );
+            LedgerEvent::Refunded(id.to_owned(), parse(&body))
+        };
+
+        #[rustfmt::skip]
+        let rows = [
+            (refund("a", 10, "unknown", MUG), outside_shop("b", 10, "bank"), true),
+            (refund("a", 10, "gateway", "[]"), outside_shop("b", 10, "bank"), true),
+            (refund("a", 10, "bank", "[]"), outside_shop("b", 10, "gateway"), true),
+            (refund("a", 10, "bank", "[]"), outside_shop("b", 9, "bank"), false),
+            (refund("a", 10, "gateway", "[]"), outside_shop("b", 10, "gateway"), false),
+            (outside_shop("a", 10, "bank"), outside_shop("b", 10, "bank"), false),
+        ];
+
+        for (first, second, is_set_aside) in rows {
+            let events = [first, second];
+            let ledger = after("pay 100", &events);
+            assert_eq!(ledger.refund("b").is_none(), is_set_aside, "{events:?}");
         }
     }
 
