@@ -87,8 +87,8 @@ model::body! {
         shipped: UnsignedDecimal<9, 6>,
         /// The quantity returned.
         returned: UnsignedDecimal<9, 6> = "0",
-        /// The quantity still to ship. If you omit this field, the service can't detect missing
-        /// goods until the sales order has finished shipping.
+        /// The quantity still to ship, including goods on hold. If you omit this field, the service
+        /// can't detect missing goods until the sales order has finished shipping.
         open: Option<UnsignedDecimal<9, 6>>,
     }
 

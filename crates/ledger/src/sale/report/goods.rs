@@ -23,10 +23,10 @@ pub(super) fn translate(report: &SaleReport, sale: &mut Sale) -> Result<(), Vec<
         assign_items(shipments, reported, &mut lines, &mut violations);
         assign_rest(shipments, reported, &mut lines);
 
-        // An ERP need not plan the goods that it holds back or has not confirmed. But if it has
-        // planned some, a line with nothing open is missing from that plan.
-        let may_lack_plan = report.held == Some(true) || report.status == ReportedStatus::Quotation;
-        if may_lack_plan && lines.iter().all(|line| line.open <= Some(Decimal::ZERO)) {
+        // An ERP need not plan the goods of a quotation. But if it has planned some, a line with
+        // nothing open is missing from that plan.
+        let is_quotation = report.status == ReportedStatus::Quotation;
+        if is_quotation && lines.iter().all(|line| line.open <= Some(Decimal::ZERO)) {
             for line in &mut lines {
                 line.open = None;
             }

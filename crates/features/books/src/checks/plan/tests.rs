@@ -326,7 +326,9 @@ fn a_hold_is_compared_only_if_it_is_reported() {
     check([
         ("pay, hold", json!({"lines": lines(0, 3)}), "[goods]"),
         ("pay, hold", json!({"held": false}), "not_stopped, [hold]"),
-        ("pay, hold", json!({"held": true, "lines": lines(0, 0)}), "[hold]"),
+        ("pay, hold", json!({"held": true, "lines": lines(0, 3)}), "[goods hold]"),
+        ("pay, hold", json!({"held": true, "lines": lines(0, 0)}), "shortfall, [goods hold]"),
+        ("pay, hold", json!({"held": true, "lines": [{"lineId": "1", "shipped": 0}]}), "[hold]"),
         ("pay", json!({"held": true}), "not_released, [hold]"),
     ]);
 }
