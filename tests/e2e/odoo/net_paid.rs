@@ -74,7 +74,9 @@ impl<'a> Shop<'a> {
 #[db_test(postgres)]
 async fn a_chargeback_is_one_issue_on_the_order_of_its_customer(world: World) {
     let mut shop = Shop::with_bookkeeping(&world);
+    // The refunds equal a mug and its shipping, so they'd be asked about if that mug were unshipped.
     shop.sell("refunded-before", 2, "card").await;
+    shop.ship(2).await;
     shop.refund("17.80", &[]).await;
 
     shop.sell("disputes", 1, "card").await;
@@ -86,6 +88,7 @@ async fn a_chargeback_is_one_issue_on_the_order_of_its_customer(world: World) {
     // Another customer's refund of the same amount is paid out, and the earlier one stays right
     // when its daily check comes.
     shop.sell("refunded-after", 2, "card").await;
+    shop.ship(2).await;
     world
         .database()
         .execute("UPDATE order_checks SET due_at = ordered_at");
