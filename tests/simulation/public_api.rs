@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use order_service::issues::{Issue, IssueCode};
 
-use crate::generator::{Event, Method, Sequence, Setup, Step};
+use crate::generator::{ErpEdit, Event, Method, Sequence, Setup, Step};
 use crate::oracle::{self, Difference, Violation};
 use crate::{clerk, option};
 use play::{Detour, Play};
@@ -240,4 +240,30 @@ fn the_sample_erp_asks_for_a_check_after_its_staff_have_worked() {
         "{output:?}"
     );
     assert_eq!(system.requests_for_checks(), 1);
+}
+
+/// The ERP may have credited the return by itself, so its total is compared only afterwards.
+#[test]
+fn a_discount_in_the_erp_is_reported_once_an_outstanding_return_is_settled() {
+    let system = System::start();
+    let mut play = Play::purchase(&system, 3, three_mugs());
+    let codes = |play: &Play<'_>| -> Vec<IssueCode> {
+        play.until_at_rest();
+        let issues = play.listed_issues();
+        assert_eq!(judge(play, &issues), Ok(()));
+        issues.iter().map(|issue| issue.code).collect()
+    };
+
+    for event in [
+        Event::ShipAll,
+        Event::Return(0),
+        Event::EditInErp(ErpEdit::Discount),
+    ] {
+        play.step(Step::plain(event));
+        play.until_at_rest();
+    }
+    assert_eq!(codes(&play), [IssueCode::GoodsReturned]);
+
+    assert!(play.work_on_issue(false));
+    assert_eq!(codes(&play), [IssueCode::NetSaleDiffers]);
 }
