@@ -14,6 +14,7 @@ use support::http::{Caller, send};
 use support::process::Process;
 use support::settings::config;
 
+mod as_of_1_1;
 mod current_rows;
 mod every_release;
 mod oldest_rows;
@@ -98,11 +99,15 @@ impl Saved {
             Dialect::Sqlite => "sqlite",
             Dialect::Postgres => "postgres",
         };
-        let path = format!("tests/it/db/upgrade/{directory}/{name}.{extension}.gz");
-        let file =
-            File::open(support::repository::path(path)).expect("it is part of the repository");
-        std::io::read_to_string(GzDecoder::new(file)).expect("it is compressed text")
+        read_compressed(&format!("{directory}/{name}.{extension}"))
     }
+}
+
+/// The text of a file below `upgrade`, whose path has a further `.gz`.
+fn read_compressed(path: &str) -> String {
+    let path = support::repository::path(format!("tests/it/db/upgrade/{path}.gz"));
+    let file = File::open(path).expect("it is part of the repository");
+    std::io::read_to_string(GzDecoder::new(file)).expect("it is compressed text")
 }
 
 fn upgrade(database: &Database) {
