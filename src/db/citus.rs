@@ -87,23 +87,47 @@ pub fn of_all_tenants<T>(
     let all = tenants::table.select(tenants::tenant_id);
     let all: Vec<TenantId> = on_db!(&mut *db, |conn| all.order(tenants::tenant_id).load(conn))?;
 
-    let mut rows = Vec::new();
-    for tenants_of_worker in group_by_citus_worker(db, &all)? {
+    let found = of_each_tenant(db, &all, |db, tenant_id| select(db, Some(tenant_id)))?;
+    Ok(found.results.into_iter().flatten().collect())
+}
+
+/// What [`of_each_tenant`] has found.
+#[derive(Debug)]
+pub struct Reached<T> {
+    /// One result for each tenant that was reached.
+    pub results: Vec<T>,
+    /// Why the tenants of a Citus worker were skipped, if any were.
+    pub failure: Option<DbError>,
+}
+
+/// Calls `select` for each of these tenants, outside of a transaction. On Citus, an error skips the
+/// remaining tenants of that worker. Anywhere else, it's returned.
+pub fn of_each_tenant<T>(
+    db: &mut Db,
+    tenants: &[TenantId],
+    select: impl Fn(&mut Db, &TenantId) -> Result<T, DbError>,
+) -> Result<Reached<T>, DbError> {
+    let is_citus = matches!(db, Db::Citus(_));
+    let (mut results, mut failure) = (Vec::new(), None);
+
+    for tenants_of_worker in group_by_citus_worker(db, tenants)? {
         for tenant_id in &tenants_of_worker {
-            match select(db, Some(tenant_id)) {
-                Ok(found) => rows.extend(found),
-                Err(error) => {
+            match select(db, tenant_id) {
+                Ok(result) => results.push(result),
+                Err(error) if is_citus => {
                     log::warn!(
                         tenant:% = tenant_id, tenants = tenants_of_worker.len(), error:%;
                         "a Citus worker has failed; the work of its tenants waits"
                     );
+                    failure = Some(error);
                     // Each further tenant of this worker would cost another failed connection.
                     break;
                 }
+                Err(error) => return Err(error),
             }
         }
     }
-    Ok(rows)
+    Ok(Reached { results, failure })
 }
 
 /// Groups tenants by the worker that has their rows. It queries only the coordinator, and so works

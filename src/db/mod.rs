@@ -34,7 +34,7 @@ mod unprepared;
 mod wal;
 mod watchdog;
 
-pub use citus::of_all_tenants;
+pub use citus::{Reached, of_all_tenants, of_each_tenant};
 pub use clock::Clock;
 pub use connection::{Db, LOCK_WAIT};
 pub use cursor::Cursor;

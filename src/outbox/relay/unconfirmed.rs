@@ -21,17 +21,17 @@ use crate::db::{Db, DbError, LOCK_WAIT, Timestamp};
 use crate::id::{MessageId, TenantId};
 use crate::idempotency::Retention;
 use crate::idempotency::operation::Status;
-use crate::on_db;
 use crate::orders::progress;
 use crate::orders::rows::order;
 use crate::outbox::leased::Message;
 use crate::outbox::{Leased, State};
+use crate::{load_of_all_tenants, on_db};
 
 /// The predicate of the partial index `outbox_unconfirmed`. A query must repeat it to use the index.
 const UNCONFIRMED: &str = "outbox.state = 'dead_letter' AND outbox.acknowledged_at IS NOT NULL";
 
 /// How many messages are looked up at a time.
-const BATCH: i64 = 20;
+const BATCH: u8 = 20;
 
 /// The time between two batches: one settle window, but from a second to a minute.
 pub(super) fn interval(policy: &DeliveryPolicy) -> Duration {
@@ -47,21 +47,25 @@ pub(super) fn claim_due(
 ) -> Result<Vec<(Connection, Leased)>, DbError> {
     let now = db.now()?;
 
-    let query = outbox::table
-        .filter(sql::<Bool>(UNCONFIRMED))
-        .filter(outbox::next_attempt_at.le(now))
-        // Only an operator can look at the address that the connection had before.
-        .filter(outbox::destination_changed.eq(0))
-        .order(outbox::next_attempt_at)
-        .limit(BATCH)
-        .select((
-            outbox::tenant_id,
-            outbox::message_id,
-            outbox::destination,
-            outbox::acknowledged_at.assume_not_null(),
-        ));
-    let due: Vec<(TenantId, MessageId, Destination, Timestamp)> =
-        on_db!(&mut *db, |conn| query.load(conn))?;
+    let mut due: Vec<(TenantId, MessageId, Destination, Timestamp)> = load_of_all_tenants!(
+        db,
+        outbox::tenant_id,
+        outbox::table
+            .filter(sql::<Bool>(UNCONFIRMED))
+            .filter(outbox::next_attempt_at.le(now))
+            // Only an operator can look at the address that the connection had before.
+            .filter(outbox::destination_changed.eq(0))
+            .order(outbox::next_attempt_at)
+            .limit(BATCH.into())
+            .select((
+                outbox::tenant_id,
+                outbox::message_id,
+                outbox::destination,
+                outbox::acknowledged_at.assume_not_null(),
+            ))
+    )?;
+    // While a Citus worker is down, the limit applies to each tenant.
+    due.truncate(BATCH.into());
 
     let mut claimed = Vec::new();
     for (tenant_id, message_id, destination, acknowledged_at) in due {

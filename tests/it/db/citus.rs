@@ -2,14 +2,16 @@
 //! stand in for it and record their calls. They refuse no statement: only `make test-citus` finds
 //! those.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use diesel::RunQueryDsl;
 use diesel::dsl::sql;
 use diesel::sql_types::Text;
-use order_service::db::Db;
+use order_service::db::{Db, DbError};
 use order_service::outbox::relay::due;
 use order_service_server::app::migrate;
+use order_service_server::cleaner::{self, Sweep};
 use serde_json::{Value, json};
 use support::database::{Database, Dialect};
 use support::db_test;
@@ -20,7 +22,7 @@ use support::settings::config;
 use support::wait::eventually;
 use support::world::{TENANT, World};
 
-use crate::server::retention::plans::statements_of;
+use crate::server::retention::{self, plans::statements_of};
 
 /// The part of Citus that the service uses, in a schema of its own like the real one. The tenants
 /// whose names begin with `other` are on the first worker.
@@ -37,6 +39,19 @@ const STAND_IN: &str = "CREATE SCHEMA stand_in; \
     CREATE FUNCTION stand_in.get_shard_id_for_distribution_column(REGCLASS, TEXT) RETURNS BIGINT LANGUAGE SQL AS \
         $$ SELECT CASE WHEN $2 LIKE 'other%' THEN 1 ELSE 2 END::bigint $$; \
     DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET search_path = public, stand_in', current_database()); END $$";
+
+/// Fails every statement that reads a row of the first worker's tenants from this table, until
+/// `stand_in.down` is emptied.
+fn stop_first_worker(database: &Database, table: &str) {
+    database.execute(&format!(
+        "CREATE TABLE stand_in.down AS SELECT tenant_id FROM tenants WHERE tenant_id LIKE 'other%'; \
+         ALTER TABLE {table} RENAME TO all_{table}; \
+         CREATE FUNCTION is_up(tenant TEXT) RETURNS BOOLEAN LANGUAGE plpgsql COST 10000 AS $$ BEGIN \
+             IF tenant IN (TABLE stand_in.down) THEN RAISE EXCEPTION 'the worker is down'; END IF; \
+             RETURN TRUE; END $$; \
+         CREATE VIEW {table} AS SELECT * FROM all_{table} WHERE is_up(tenant_id)"
+    ));
+}
 
 /// How each table was distributed, in order.
 fn distributed(database: &Database) -> Vec<Value> {
@@ -118,7 +133,6 @@ async fn orders_are_accepted_and_delivered(world: World) {
     assert_eq!(erp.orders().len(), 2);
 }
 
-/// Every statement that reads a connection of the first worker's tenants fails until it is back.
 #[db_test(postgres)]
 async fn a_worker_outage_stops_only_the_requests_and_deliveries_of_its_tenants(world: World) {
     world.database().execute(STAND_IN);
@@ -135,14 +149,7 @@ async fn a_worker_outage_stops_only_the_requests_and_deliveries_of_its_tenants(w
             .await
             .expect(201);
     }
-    world.database().execute(
-        "CREATE TABLE stand_in.down AS SELECT tenant_id FROM tenants WHERE tenant_id LIKE 'other%'; \
-         ALTER TABLE connections RENAME TO all_connections; \
-         CREATE FUNCTION is_up(tenant TEXT) RETURNS BOOLEAN LANGUAGE plpgsql COST 10000 AS $$ BEGIN \
-             IF tenant IN (TABLE stand_in.down) THEN RAISE EXCEPTION 'the worker is down'; END IF; \
-             RETURN TRUE; END $$; \
-         CREATE VIEW connections AS SELECT * FROM all_connections WHERE is_up(tenant_id)",
-    );
+    stop_first_worker(world.database(), "connections");
 
     // The statement for all tenants, the first tenant of the stopped worker, and `acme`.
     let asked = statements_of(world.database(), |db| {
@@ -186,6 +193,62 @@ async fn a_worker_outage_stops_only_the_requests_and_deliveries_of_its_tenants(w
     })
     .await;
     assert_eq!((world.count("orders"), erp.requests("POST").len()), (4, 4));
+}
+
+#[db_test(postgres)]
+async fn a_worker_outage_stops_the_cleaner_only_for_its_tenants(world: World) {
+    let database = world.database();
+    database.execute(STAND_IN);
+    for tenant in [TENANT.as_str(), "other"] {
+        let shop = world.caller(tenant, "shop", &["orders:write"]);
+        for key in ["old", "recent"] {
+            shop.post("/v1/orders", key, &smallest()).await.expect(201);
+        }
+    }
+    database.execute(
+        "UPDATE operations SET retain_until = '2000-01-01' WHERE idempotency_key = 'old'; \
+         UPDATE operations SET created_at = created_at - interval '36 hours'",
+    );
+    stop_first_worker(database, "operations");
+
+    // The cleanup is years overdue, but `acme` has a command of yesterday.
+    let db = &mut retention::connect(database);
+    assert!(!cleaner::clock_may_have_jumped(db).unwrap());
+
+    let mut sweep = Sweep::begin(db, 100).unwrap();
+    let failure = std::iter::from_fn(|| sweep.clean_batch(db).transpose()).find_map(Result::err);
+    assert_matches!(failure, Some(DbError::Database(_)));
+    let old_keys = || database.rows("SELECT tenant_id FROM claims WHERE idempotency_key = 'old'");
+    assert_eq!(old_keys(), [json!({"tenant_id": "other"})]);
+
+    database.execute("DELETE FROM stand_in.down");
+    retention::sweep(database, 100);
+    assert_eq!(old_keys(), [] as [Value; 0]);
+}
+
+#[db_test(postgres)]
+async fn a_worker_outage_stops_the_lookup_of_dead_letters_only_for_its_tenants(world: World) {
+    let database = world.database();
+    database.execute(STAND_IN);
+    let (erp, other_erp) = (FakeErp::start(), FakeErp::start());
+    let shop = shop_with(&world, &erp, "lookup");
+    let other = world.caller("other", "shop", &["orders:write"]);
+    connect(&world, "other", &other_erp, "lookup");
+    create(&shop, "1").await;
+    other.post("/v1/orders", "1", &smallest()).await.expect(201);
+    database.execute(
+        "UPDATE outbox SET state = 'dead_letter', acknowledged_at = created_at, next_attempt_at = '2000-01-01'",
+    );
+    stop_first_worker(database, "outbox");
+
+    let relay = ManualRelay::new(&world, &[]);
+    let lookups = || [&erp, &other_erp].map(|erp| erp.requests("GET").len());
+    relay.look_for_unconfirmed().await;
+    assert_eq!(lookups(), [1, 0]);
+
+    database.execute("DELETE FROM stand_in.down");
+    relay.look_for_unconfirmed().await;
+    assert_eq!(lookups()[1], 1);
 }
 
 #[db_test(postgres)]

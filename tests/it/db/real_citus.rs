@@ -6,6 +6,7 @@ use books::checks::Checker;
 use notify::recipients::{self, Channel};
 use order_service::connections::connection::{Connection, Destination};
 use order_service_server::app::migrate;
+use order_service_server::cleaner::Sweep;
 use reqwest::Method;
 use serde_json::json;
 use support::citus::Citus;
@@ -13,7 +14,7 @@ use support::db_test;
 use support::erp::{FakeErp, Step};
 use support::http::send;
 use support::orders::smallest;
-use support::relay::{self, FAST};
+use support::relay::{self, FAST, ManualRelay};
 use support::scripted::Scripted;
 use support::settings::config;
 use support::wait::eventually;
@@ -96,6 +97,17 @@ async fn a_lost_worker_stops_nothing_of_another_workers_tenant(world: World) {
         1,
     )
     .await;
+
+    // The cleaner deletes this tenant's expired keys, and then reports the worker.
+    database.execute(&format!(
+        "UPDATE operations SET retain_until = '2000-01-01' \
+         WHERE tenant_id = '{TENANT}' AND command = 'orders.create'"
+    ));
+    let mut sweep = Sweep::begin(db, 100).unwrap();
+    let failure = std::iter::from_fn(|| sweep.clean_batch(db).transpose()).find_map(Result::err);
+    assert!(failure.is_some());
+    until("claims WHERE command = 'orders.create'", 0).await;
+    ManualRelay::new(&world, &[]).look_for_unconfirmed().await;
 
     lost.open_database(name);
     other.post("/v1/orders", "1", &smallest()).await.expect(201);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use inbox::queries::retention as inbox_rows;
 use order_service::access::api_key;
 use order_service::commands::key_expiry;
-use order_service::db::{Db, DbError, Timestamp, tenants_where_any};
+use order_service::db::{Db, DbError, Timestamp, of_each_tenant, tenants_where_any};
 use order_service::id::TenantId;
 use order_service::stock::reservation_expiry;
 
@@ -54,6 +54,8 @@ pub struct Sweep {
     now: Timestamp,
     limit: i64,
     waiting: VecDeque<(TenantId, SweepStep)>,
+    /// Why the tenants of a Citus worker are left to the next sweep.
+    failure: Option<DbError>,
 }
 
 impl Sweep {
@@ -68,16 +70,16 @@ impl Sweep {
         ]
         .concat();
 
-        let mut waiting = VecDeque::new();
-        for tenant_id in tenants_where_any(db, &has_work, now)? {
-            if let Some(step) = first_step(db, &tenant_id, now)? {
-                waiting.push_back((tenant_id, step));
-            }
-        }
+        let tenants = tenants_where_any(db, &has_work, now)?;
+        let first_steps = of_each_tenant(db, &tenants, |db, tenant_id| {
+            Ok(first_step(db, tenant_id, now)?.map(|step| (tenant_id.clone(), step)))
+        })?;
+
         Ok(Sweep {
             now,
             limit: limit.into(),
-            waiting,
+            waiting: first_steps.results.into_iter().flatten().collect(),
+            failure: first_steps.failure,
         })
     }
 
@@ -96,23 +98,23 @@ impl Sweep {
     /// Whether a command was received between `span` and twice `span` ago. If so, the clock has not
     /// jumped by more than that since.
     pub(super) fn clock_has_run_for(&self, db: &mut Db, span: Duration) -> Result<bool, DbError> {
-        for tenant_id in api_key::tenants(db)? {
-            let (from, until) = (self.now - 2 * span, self.now - span);
-            if key_expiry::has_operation_between(db, &tenant_id, from, until)? {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        let (from, until) = (self.now - 2 * span, self.now - span);
+        let tenants = api_key::tenants(db)?;
+        let had_command = of_each_tenant(db, &tenants, |db, tenant_id| {
+            key_expiry::has_operation_between(db, tenant_id, from, until)
+        })?;
+        Ok(had_command.results.contains(&true))
     }
 
     /// Deletes one batch of one tenant, in a transaction. Tenants are served round-robin, so a
     /// large backlog does not delay the others. Returns `None` when no unlocked work is left.
     ///
     /// # Errors
-    /// A [`DbError`] rolls back this batch only.
+    /// A [`DbError`] rolls back this batch only. If the sweep has had to skip the tenants of a Citus
+    /// worker, it ends with that worker's error instead of `None`.
     pub fn clean_batch(&mut self, db: &mut Db) -> Result<Option<Batch>, DbError> {
         let Some((tenant_id, step)) = self.waiting.pop_front() else {
-            return Ok(None);
+            return self.failure.take().map_or(Ok(None), Err);
         };
         let rows = db.transaction(LOCK_WAIT, |db| match step {
             SweepStep::Keys => key_expiry::forget_keys(db, &tenant_id, self.now, self.limit),
