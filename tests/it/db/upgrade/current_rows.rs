@@ -1,4 +1,4 @@
-//! The database that version 0.4.0 has worked on. `current_rows/README.md` lists its orders.
+//! The database that version 0.4.0 has worked on. `README.md` describes it.
 
 use connector::erp::Capabilities;
 use order_service::db::Db;

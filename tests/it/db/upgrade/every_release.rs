@@ -161,7 +161,7 @@ impl Contents {
     }
 }
 
-/// How many orders have money that an operator booked in the ERP. The READMEs list them.
+/// How many orders have money that an operator booked in the ERP.
 fn orders_with_manual_bookings(saved: Saved) -> i64 {
     match saved {
         Saved::Release("0.1.0-a") => 0,

@@ -1,4 +1,4 @@
-//! The database with the oldest shapes of rows. `oldest_rows/README.md` lists its orders.
+//! The database with the oldest shapes of rows. `README.md` describes it.
 
 use serde_json::{Value, json};
 

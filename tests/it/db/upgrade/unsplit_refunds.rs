@@ -1,4 +1,4 @@
-//! The database whose refunds have no split. `unsplit_refunds/README.md` lists its orders.
+//! The database whose refunds have no split. `README.md` describes it.
 
 use order_service::orders::rows::order;
 use order_service::orders::stored_ledger;

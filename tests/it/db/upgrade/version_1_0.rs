@@ -1,4 +1,4 @@
-//! The database that version 1.0.0 wrote. `version_1_0/README.md` lists its orders.
+//! The database that version 1.0.0 wrote. `README.md` describes it.
 
 use serde_json::{Value, json};
 use support::database::{Database, Dialect};
