@@ -119,10 +119,10 @@ const CHANGED: &str = "orders.version > 1 AND orders.updated_at < '9999-12-31'";
 /// The same condition, in a form that doesn't match that index.
 const CHANGED_IN_LIST_ORDER: &str = "orders.version + 0 > 1";
 
-/// The orders with an open rejection, an unresolved operation or a stored issue. An issue has our id
-/// of an order that lacks the shop's. Each `?` is the tenant. For a join in place of each lookup,
-/// PostgreSQL would read all orders.
-const NEEDS_ATTENTION: &str = "orders.order_id IN ( \
+/// The ids of the orders with an open rejection, an unresolved operation or a stored issue. An issue
+/// has our id of an order that lacks the shop's. Each `?` is the tenant. For a join in place of each
+/// lookup, PostgreSQL would read all orders.
+const NEEDS_ATTENTION: &str = "\
     SELECT order_id FROM orders rejected WHERE tenant_id = ? AND status = 'rejected' AND given_up_at IS NULL \
     UNION SELECT order_id FROM operations WHERE tenant_id = ? AND status = 'unresolved' \
     UNION SELECT coalesce( \
@@ -130,7 +130,7 @@ const NEEDS_ATTENTION: &str = "orders.order_id IN ( \
             AND own.channel = issues.channel AND own.external_order_id = issues.external_order_id), \
         (SELECT order_id FROM orders own WHERE own.tenant_id = ? \
             AND own.order_id = issues.external_order_id AND own.external_order_id IS NULL)) \
-        FROM issues WHERE tenant_id = ? AND state = 'open')";
+        FROM issues WHERE tenant_id = ? AND state = 'open'";
 
 /// The orders with a message that waits for the ERP.
 const WAITING: &str = "orders.order_id IN (SELECT order_id FROM outbox \
@@ -299,6 +299,8 @@ impl List for Search<'_> {
             None
         };
 
+        let needs_attention = format!("orders.order_id {}", db.is_among(NEEDS_ATTENTION));
+
         // A list entry includes its shipments, so they count towards the size.
         let bytes = sql::<BigInt>(
             "octet_length(orders.document) + CASE orders.fulfilment WHEN 'open' THEN 0 ELSE (SELECT \
@@ -329,7 +331,7 @@ impl List for Search<'_> {
                 values: vec![tenant_id.as_str(); query.matches('?').count()],
             };
             rows = match filter.situation {
-                Some(Situation::NeedsAttention) => rows.filter(of_tenant(NEEDS_ATTENTION)),
+                Some(Situation::NeedsAttention) => rows.filter(of_tenant(&needs_attention)),
                 Some(Situation::Waiting) => rows.filter(of_tenant(WAITING)),
                 Some(Situation::Closed) => rows.filter(orders::given_up_at.is_not_null()),
                 Some(Situation::Late) | None => rows,

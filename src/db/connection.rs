@@ -208,6 +208,15 @@ impl Db {
         }
     }
 
+    /// SQL that compares the column before it with the rows of a subquery, one index lookup for
+    /// each. On PostgreSQL, `IN` would become a join, which may read the column's whole table.
+    pub(crate) fn is_among(&self, subquery: &str) -> String {
+        match self {
+            Db::Postgres(_) | Db::Citus(_) => format!("= ANY (ARRAY({subquery}))"),
+            Db::Sqlite(_) => format!("IN ({subquery})"),
+        }
+    }
+
     /// The PostgreSQL connection, with or without Citus.
     pub(super) fn as_postgres(&mut self) -> Option<&mut Postgres> {
         match self {

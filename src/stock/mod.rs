@@ -93,22 +93,24 @@ pub(crate) fn read(db: &mut Db, tenant_id: &TenantId, sku: &str) -> Result<Optio
 /// The first `$5` rows of the tenant `$1` after the SKU `$2` whose figure, orders or reservations
 /// have changed between `$3` and `$4`. A SKU with shared goods can change with any order or
 /// reservation.
-const CHANGED: &str = "\
-    SELECT sku, on_hand, read_at FROM stock WHERE tenant_id = $1 AND sku > $2 AND (updated_at >= $3 \
-    OR (read_at IS NOT NULL AND sku IN (SELECT sku FROM order_lines WHERE tenant_id = $1 AND order_id IN ( \
-        SELECT order_id FROM orders WHERE tenant_id = $1 AND created_at >= $3 \
-        UNION ALL SELECT order_id FROM orders WHERE tenant_id = $1 AND version > 1 AND updated_at >= $3))) \
-    OR sku IN (SELECT sku FROM reservation_lines WHERE tenant_id = $1 AND reservation_id IN ( \
-        SELECT reservation_id FROM reservations WHERE tenant_id = $1 AND created_at >= $3 \
+fn changed_sql(db: &Db) -> String {
+    let orders = "SELECT order_id FROM orders WHERE tenant_id = $1 AND created_at >= $3 \
+        UNION ALL SELECT order_id FROM orders WHERE tenant_id = $1 AND version > 1 AND updated_at >= $3";
+    let reservations = "SELECT reservation_id FROM reservations WHERE tenant_id = $1 AND created_at >= $3 \
         UNION ALL SELECT reservation_id FROM reservations WHERE tenant_id = $1 AND released_at >= $3 \
-        UNION ALL SELECT reservation_id FROM reservations WHERE tenant_id = $1 AND expires_at BETWEEN $3 AND $4)) \
-    OR (EXISTS (SELECT 1 FROM orders WHERE tenant_id = $1 AND created_at >= $3 \
-        UNION ALL SELECT 1 FROM orders WHERE tenant_id = $1 AND version > 1 AND updated_at >= $3 \
-        UNION ALL SELECT 1 FROM reservations WHERE tenant_id = $1 AND created_at >= $3 \
-        UNION ALL SELECT 1 FROM reservations WHERE tenant_id = $1 AND released_at >= $3 \
-        UNION ALL SELECT 1 FROM reservations WHERE tenant_id = $1 AND expires_at BETWEEN $3 AND $4) \
-        AND sku IN (SELECT sku FROM stock_products WHERE tenant_id = $1 AND is_shared)) \
-    ) ORDER BY sku LIMIT $5";
+        UNION ALL SELECT reservation_id FROM reservations WHERE tenant_id = $1 AND expires_at BETWEEN $3 AND $4";
+
+    format!(
+        "SELECT sku, on_hand, read_at FROM stock WHERE tenant_id = $1 AND sku > $2 AND (updated_at >= $3 \
+         OR (read_at IS NOT NULL AND sku IN (SELECT sku FROM order_lines WHERE tenant_id = $1 AND order_id {})) \
+         OR sku IN (SELECT sku FROM reservation_lines WHERE tenant_id = $1 AND reservation_id {}) \
+         OR (EXISTS ({orders} UNION ALL {reservations}) \
+             AND sku IN (SELECT sku FROM stock_products WHERE tenant_id = $1 AND is_shared)) \
+         ) ORDER BY sku LIMIT $5",
+        db.is_among(orders),
+        db.is_among(reservations),
+    )
+}
 
 /// Up to `limit` levels after the SKU `after`, in byte order. With `changed_since`, only those that
 /// may have changed from then on.
@@ -121,8 +123,9 @@ pub fn list(
 ) -> Result<Vec<Level>, DbError> {
     db.snapshot(|db| {
         let now = db.now()?;
+        let changed = changed_sql(db);
         let rows: Vec<Row> = on_db!(&mut *db, |conn| match changed_since {
-            Some(since) => sql_query(CHANGED)
+            Some(since) => sql_query(changed)
                 .bind::<Text, _>(tenant_id)
                 .bind::<Text, _>(after)
                 .bind::<Timestamp, _>(since)

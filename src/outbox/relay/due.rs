@@ -93,9 +93,9 @@ fn has_pending_messages_sql(db: &Db) -> String {
     );
 
     match db {
-        // `IN` would become a join, which PostgreSQL may apply after the costly conditions.
-        Db::Postgres(_) => format!("connections.tenant_id = ANY (ARRAY({tenants}))"),
-        Db::Sqlite(_) => format!("connections.tenant_id IN ({tenants})"),
+        Db::Postgres(_) | Db::Sqlite(_) => {
+            format!("connections.tenant_id {}", db.is_among(&tenants))
+        }
         // Citus cannot run a recursive query over several shards, so it looks at every connection.
         Db::Citus(_) => "TRUE".to_owned(),
     }

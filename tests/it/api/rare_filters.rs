@@ -40,8 +40,14 @@ fn assert_indexed(world: &World, indexes: &[&str], work: impl Fn(&mut Db) -> Res
         return;
     }
 
+    let read = rows_read(world, work);
+    assert!(read < 300, "{indexes:?}: {read} rows");
+}
+
+/// How many rows of tables PostgreSQL reads for `work`.
+fn rows_read(world: &World, work: impl Fn(&mut Db) -> Result<(), DbError>) -> i64 {
     // An index also returns the entries of old row versions, so only what it fetches counts.
-    let rows_read = |db: &mut Db| {
+    let so_far = |db: &mut Db| {
         let sum = diesel::select(sql::<BigInt>(
             "(SELECT sum(pg_stat_get_xact_tuples_fetched(oid) \
              + CASE relkind WHEN 'r' THEN pg_stat_get_xact_tuples_returned(oid) ELSE 0 END)::bigint \
@@ -49,13 +55,12 @@ fn assert_indexed(world: &World, indexes: &[&str], work: impl Fn(&mut Db) -> Res
         ));
         on_db!(db, |conn| sum.get_result::<i64>(conn))
     };
-    let read = connect(database).snapshot(|db| {
-        let before = rows_read(db)?;
+    let read = connect(world.database()).snapshot(|db| {
+        let before = so_far(db)?;
         work(db)?;
-        Ok(rows_read(db)? - before)
+        Ok(so_far(db)? - before)
     });
-    let read = read.expect("it works");
-    assert!(read < 300, "{indexes:?}: {read} rows");
+    read.expect("it works")
 }
 
 /// Copies a table's rows to another tenant, with these values. The statistics then call them common.
@@ -371,4 +376,47 @@ async fn changed_stock_is_found_without_reading_old_reservations(world: World) {
         !plan.contains("Seq Scan on reservation") && !plan.contains("SCAN reservation"),
         "{plan}"
     );
+}
+
+/// With one row in twenty to look up, PostgreSQL prefers to read the whole table for a join.
+#[db_test(postgres)]
+async fn many_changed_reservations_cause_no_full_table_scan(world: World) {
+    world.shop();
+    world.database().execute(&format!(
+        "INSERT INTO stock (tenant_id, sku, on_hand, created_at, updated_at) \
+         SELECT 'acme', 'SKU-' || n, 0, {LONG_AGO}, {LONG_AGO} FROM generate_series(0, 19) AS n; \
+         INSERT INTO reservations (tenant_id, reservation_id, client_id, operation_id, created_at) \
+         SELECT 'acme', 'rsv_' || n, 'shop', 'op_' || n, \
+             CASE WHEN n % 20 = 0 THEN LOCALTIMESTAMP ELSE {LONG_AGO} END FROM generate_series(1, 5000) AS n; \
+         INSERT INTO reservation_lines (tenant_id, reservation_id, line_no, sku, qty) \
+         SELECT 'acme', 'rsv_' || n, 1, 'SKU-' || n % 20, 1 FROM generate_series(1, 5000) AS n; \
+         ANALYZE; {PLAN_OF}"
+    ));
+
+    let statements = statements_of(world.database(), |db| {
+        let since = "2021-01-01T00:00:00".parse().ok();
+        let levels = stock::list(db, TENANT, since, "", 20).expect("it works");
+        let skus: Vec<&str> = levels.iter().map(|level| level.sku.as_str()).collect();
+        assert_eq!(skus, ["SKU-0"]);
+    });
+    let query = statements.iter().find(|sql| sql.contains("released_at"));
+    let plan = plan(world.database(), query.expect("a query")).join("\n");
+    assert!(!plan.contains("Seq Scan on reservation_lines"), "{plan}");
+}
+
+#[db_test(postgres)]
+async fn many_orders_that_need_attention_cause_no_full_table_scan(world: World) {
+    world.shop();
+    orders_by_hand(world.database(), 5_000);
+    world
+        .database()
+        .execute("UPDATE orders SET status = 'rejected' WHERE order_id ~ '[02468]0$'; ANALYZE");
+
+    let attention = filter(|it| it.situation = Some(Situation::NeedsAttention));
+    let read = rows_read(&world, |db| {
+        let page = search::page(db, TENANT, &attention, 2)?;
+        assert_eq!(page.ids, ["ord_980".into(), "ord_960".into()]);
+        Ok(())
+    });
+    assert!(read < 1_000, "{read} rows");
 }

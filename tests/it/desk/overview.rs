@@ -182,3 +182,24 @@ async fn a_refund_waits_for_the_erp_and_its_order_still_has_its_difference(world
     assert_eq!(html::text(&overview, "#books .badge"), "No");
     assert!(html::text(&overview, "#awaiting").starts_with("1 order has an open difference."));
 }
+
+#[db_test(either)]
+async fn only_the_pages_about_issues_count_more_than_a_hundred(world: World) {
+    let [order_id] = exported(&world, ["Ada"]).await;
+    check(&world, &order_id, "INV/1", "27");
+    world.database().execute(
+        "WITH RECURSIVE n (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM n WHERE n < 119) \
+         INSERT INTO issues (tenant_id, issue_id, channel, external_order_id, code, subject, params, state, created_at, checked_at) \
+         SELECT tenant_id, issue_id || n, channel, 'other-' || n, code, subject, params, state, created_at, checked_at FROM issues, n",
+    );
+
+    let operator = Operator::new(&world).await;
+    for (path, count) in [("/desk", "strong.error"), ("/desk/issues", "h1")] {
+        let page = operator.page(path).await;
+        assert_eq!(html::text(&page, "#count"), "100+");
+        assert_eq!(
+            html::text(&page, count).split_whitespace().next(),
+            Some("120")
+        );
+    }
+}

@@ -48,7 +48,7 @@ impl fmt::Display for ZonedTime {
 
 impl HtmlSafe for ZonedTime {}
 
-/// Issues are counted only up to this number, because every page counts them.
+/// The overview and the list of issues count them only up to this number.
 pub const MAX_COUNT: i64 = 1_000;
 
 /// Formats a capped count: `17`, `1000+`.

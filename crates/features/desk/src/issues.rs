@@ -9,7 +9,7 @@ use order_service::id::TenantId;
 use order_service::issues;
 use order_service::problem::Problem;
 
-use super::display::counted;
+use super::display::{MAX_COUNT, capped_count, counted};
 use super::layout::Layout;
 use super::request::{DeskContext, ok, render};
 
@@ -36,6 +36,8 @@ struct Page {
     stored_groups: Vec<Vec<StoredIssueView>>,
     /// How many issues are on the page.
     listed: i64,
+    /// How many there are, up to [`MAX_COUNT`].
+    total: i64,
 }
 
 /// `GET /desk/issues`.
@@ -45,6 +47,7 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
         let (dead_letters, stored_issues) = newest(db, tenant_id, &gateways)?;
         Ok(render(&Page {
             layout,
+            total: issues::tally(db, tenant_id, MAX_COUNT)?.count,
             listed: i64::try_from(dead_letters.len() + stored_issues.len()).unwrap_or(LIMIT),
             groups: grouped(dead_letters, |one, other| one.cause == other.cause),
             stored_groups: grouped(stored_issues, |one, other| one.topic() == other.topic()),
@@ -83,6 +86,10 @@ fn grouped<T>(items: Vec<T>, is_same: impl Fn(&T, &T) -> bool) -> Vec<Vec<T>> {
 }
 
 impl Page {
+    fn total_text(&self) -> String {
+        capped_count(self.total)
+    }
+
     fn title(group: &[DeadLetterView]) -> String {
         match &group[0].dead_letter.unmapped {
             Some(source @ Source::Tax(_)) => {

@@ -10,10 +10,13 @@ use order_service::db::{self, Db, DbError};
 use order_service::id::{ClientId, TenantId};
 use order_service::issues;
 
-use super::display::{MAX_COUNT, ZonedTime};
+use super::display::ZonedTime;
 use super::refusal::{EXPIRED, SESSION_ENDED};
 use super::system_names::SystemNames;
 use super::typed::{SentForm, Typed};
+
+/// The navigation counts issues only up to this number, because every page pays for it.
+const MAX_IN_BADGE: i64 = 100;
 
 /// The data of the page layout.
 pub struct Layout {
@@ -27,7 +30,7 @@ pub struct Layout {
     pub may_decide: bool,
     /// Whether the key may cancel orders and correct their addresses.
     pub may_write: bool,
-    /// The number of issues.
+    /// The number of issues, up to [`MAX_IN_BADGE`].
     pub issue_count: i64,
     /// What the ERP is called.
     pub names: SystemNames,
@@ -119,7 +122,7 @@ impl Layout {
             tenant: who.tenant_id.clone(),
             may_decide: who.has_scope(Scope::OperationsManage),
             may_write: who.has_scope(Scope::OrdersWrite),
-            issue_count: issues::tally(db, &who.tenant_id, MAX_COUNT)?.count,
+            issue_count: issues::tally(db, &who.tenant_id, MAX_IN_BADGE)?.count,
             names: SystemNames::of_tenant(db, &who.tenant_id)?,
             now: db.now()?,
             zone: time_zone::of_tenant(db, &who.tenant_id)?,
@@ -154,7 +157,12 @@ impl Layout {
 
     /// The number of issues, for display.
     pub fn issue_count_text(&self) -> String {
-        super::display::capped_count(self.issue_count)
+        let more = if self.issue_count < MAX_IN_BADGE {
+            ""
+        } else {
+            "+"
+        };
+        format!("{}{more}", self.issue_count)
     }
 
     /// Whether the page belongs to this section of the navigation.

@@ -42,6 +42,8 @@ struct Page {
     books: BooksSummary,
     /// The connections that are in use.
     connections: Vec<Health>,
+    /// The number of issues.
+    issues: String,
     /// The age of the oldest issue.
     oldest: Option<String>,
     /// The number of orders with a message that waits for the ERP.
@@ -128,6 +130,7 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
         backlog: found.backlog,
         late: found.late,
         connections: found.connections,
+        issues: capped_count(found.tally.count),
         oldest: found.tally.oldest.map(|oldest| span(now - oldest)),
         median_delivery_time: found
             .delivery_times
