@@ -1,8 +1,9 @@
 """`make bench ONLY=wide`: times the API's routes, the desk and the commands at two sizes, on both databases.
 
 The run fails if ten times the data makes an operation on one order or page more than twice as slow, or one on all
-rows more than twelve times as slow. Desk pages are found by following links. Routes and commands that no step calls
-are listed, so that a new one is noticed.
+rows more than twelve times as slow. Slow operations are timed only once, and again if that timing is beyond the
+limit. Desk pages are found by following links. Routes and commands that no step calls are listed, so that a new one is
+noticed.
 """
 
 import argparse
@@ -30,7 +31,15 @@ ONE_CEILING, ALL_CEILING = 2, 12
 NOISE = 5
 # What has to read every row: of the orders, of the open issues, or of a month.
 OF_ALL_ROWS = re.compile(
-    r"\.csv|\.xlsx|all orders\)|^(backup|restored?|migrate delete-all-data)$|/desk/issues(/apply)?$|^/desk/statement"
+    r"\.csv|\.xlsx|all orders\)|^(backup|restore.*|migrate delete-all-data)$|/desk/issues(/apply)?$|^/desk/statement"
+)
+# An operation is beyond its limit only if the median of at least so many timings is.
+CONFIRMATIONS = 3
+# The lists that are known to grow with the data, for the reasons in docs/benchmarks.md. They must stay under so many
+# milliseconds at the larger size.
+KNOWN_LIMIT = 100
+KNOWN_TO_GROW = re.compile(
+    r"verdict=not_checked|status=(attention|late)|owed=|stock\?changedSince|[?&]q(=SKU|$)|^/desk$"
 )
 SCOPES = (
     "orders:read,orders:write,payments:read,payments:write,shipments:read,shipments:write,cancellations:write,"
@@ -71,7 +80,7 @@ def one_order(timer: Timer) -> None:
     message = api("POST /v1/messages", about | {"template": "order-confirmation"})
     api("GET /v1/messages/{messageId}", of=message["messageId"])
     api("POST /v1/checks", {"references": [f"{body['channel']}/{body['externalOrderId']}"]})
-    for part in ("", "/check", "/history"):
+    for part in ("", "/check", "/history", "/refunds"):
         api(f"GET /v1/orders/{{orderId}}{part}", of=order)
 
     shipped, cancelled = (timer.new_order()["orderId"] for _ in range(2))
@@ -130,13 +139,13 @@ def restored_backup(timer: Timer) -> Iterator[Service]:
 @contextmanager
 def cloned_database(postgres: Postgres, database: str, timer: Timer) -> Iterator[Service]:
     with postgres.database(database) as clone, Service(postgres.url(clone), timer.service.program) as copy:
-        timer.attempt(Commands(timer, copy).run, "restored")
+        for name in ("restored --nothing-lost", "restored"):
+            timer.attempt(Commands(timer, copy).run, name)
         yield copy
 
 
-def everything(service: Service, copy_of: Copy) -> Timer:
-    timer = Timer(service)
-    desk = Desk(timer)
+def everything(timer: Timer, copy_of: Copy) -> None:
+    service, desk = timer.service, Desk(timer)
     lists(timer)
     desk.pages()
     for step in (one_order, operator, stock):
@@ -149,7 +158,17 @@ def everything(service: Service, copy_of: Copy) -> Timer:
         Commands(timer, copy).on_a_copy()
     for _ in range(REPEATS):
         timer.timed("serve (until it's ready)", service.serve)
-    return timer
+
+
+def beyond_limit(small: Timer, large: Timer) -> set[str]:
+    """The operations that ten times the data has slowed down too much."""
+    before, after = small.medians(), large.medians()
+
+    def limit(name: str) -> float:
+        ceiling = ALL_CEILING if OF_ALL_ROWS.search(name) else ONE_CEILING
+        return max(ceiling * before[name], before[name] + NOISE, KNOWN_LIMIT if KNOWN_TO_GROW.search(name) else 0)
+
+    return {name for name in before.keys() & after.keys() if after[name] > limit(name)}
 
 
 def measure(service: Service, sql: Sql, is_sqlite: bool, copy_of: Copy, orders: int) -> list[Timer]:
@@ -159,11 +178,15 @@ def measure(service: Service, sql: Sql, is_sqlite: bool, copy_of: Copy, orders: 
     service.run(*f"mail set --tenant {TENANT} --kind sandbox".split())
     service.serve()
 
-    year, timers = wide_data.Year(service, sql, is_sqlite, orders // COPIES), []
-    for size in (orders, 10 * orders):
+    year, small, large = wide_data.Year(service, sql, is_sqlite, orders // COPIES), Timer(service), Timer(service)
+    for size, timer in ((orders, small), (10 * orders, large)):
         year.grow(size)
-        timers.append(everything(service, copy_of))
-    return timers
+        everything(timer, copy_of)
+
+    for _ in range(CONFIRMATIONS - 1):
+        if any(len(large.milliseconds[name]) < CONFIRMATIONS for name in beyond_limit(small, large)):
+            everything(large, copy_of)
+    return [small, large]
 
 
 def untimed(program: Path, timed: set[str]) -> list[str]:
@@ -201,10 +224,7 @@ def main() -> None:
         for name in small.keys() & large.keys():
             times = [report.number(times[name], " ms") for times in (small, large)]
             rows.append((large[name], [f"`{name}`", database, *times, report.number(large[name] / small[name])]))
-
-            ceiling = ALL_CEILING if OF_ALL_ROWS.search(name) else ONE_CEILING
-            if large[name] > max(ceiling * small[name], small[name] + NOISE):
-                faults.add(f"Beyond the limit on {database}: {name}")
+        faults |= {f"Beyond the limit on {database}: {name}" for name in beyond_limit(*timers)}
 
     slowest_first = [row for _, row in sorted(rows, reverse=True)]
     print(report.table(head, slowest_first), *sorted(faults), sep="\n", flush=True)

@@ -97,7 +97,7 @@ class Commands:
         attempt = partial(self.timer.attempt, times=REPEATS)
         for name in ["status", "migrate", "migrate status", "retention run --dry-run", "retention run"]:
             attempt(self.run, name)
-        for name in ["docs", "settings", "openapi", "man", "completions bash"]:
+        for name in ["docs", "docs nginx.conf", "settings", "openapi", "man", "completions bash"]:
             attempt(self.run, name)
         for group in ("key", "person", "erp", "shop", "mail", "notify"):
             attempt(self.run, f"{group} list")
@@ -224,4 +224,4 @@ class Commands:
         # The check exits with 1 for a shop that has never sent an event.
         attempt("shop check", shop, (0, 1))
         webhook = f"--kind webhook --url http://{receiver.address}/shop {secret} --allow-private"
-        attempt("shop notify", f"{shop} {webhook}")
+        attempt("shop notify", f"{shop} {webhook} --rejections --results")

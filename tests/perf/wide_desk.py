@@ -94,7 +94,7 @@ class Desk:
 
     def forms(self) -> None:
         steps = [self.address, self.cancel, self.payment, self.refund, self.rejection, self.bulk, self.difference]
-        for step in [*steps, self.connections, self.session]:
+        for step in [*steps, self.answer, self.connections, self.session]:
             self.timer.attempt(step, times=REPEATS)
 
     def address(self) -> None:
@@ -115,12 +115,25 @@ class Desk:
         form = find(self.page_of(self.partly_paid()["orderId"]), "/money", direction="received")
         page = self.submit(form, amount="1", method="card")
         if form.action.endswith("/review"):
-            self.submit(find(page, "/money$"))
+            review = find(page, "/money$")
+            self.submit(review._replace(action="/desk/back"))
+            self.submit(review)
 
     def refund(self) -> None:
         timer, money = self.timer, self.partly_paid()
         timer.delivered(timer.client.send("POST", "/v1/refunds", money | {"amount": 1, "returnedVia": "none"}))
         self.submit(find(self.page_of(money["orderId"]), "/return$"), returnedVia="bank")
+
+    def answer(self) -> None:
+        """Calls a second refund a duplicate, and corrects that."""
+        money = self.partly_paid()
+        for refund_id in ("first", "second"):
+            refund = {"amount": 1, "externalRefundId": refund_id, "returnedVia": "bank"}
+            self.timer.client.send("POST", "/v1/refunds", money | refund)
+
+        question = find(self.page_of(money["orderId"]), "/resolve$", outcome="answer")
+        self.submit(question, answer="same_money")
+        self.submit(find(self.page_of(money["orderId"]), "/answer$"), answer="separate_money")
 
     def rejection(self) -> None:
         retried, closed = (self.page_of(self.timer.new_order(is_rejected=True)["orderId"]) for _ in range(2))
