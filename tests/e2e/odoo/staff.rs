@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::server::Odoo;
 use super::tenant::Tenant;
 
 /// SQL for the invoices and credit notes of the newest sale.
@@ -174,7 +175,51 @@ impl Tenant<'_> {
 
     /// Creates the return of the transfer with this id, and leaves it open.
     pub fn announce_return(&self, picking: i64) {
-        self.create("stock.return.picking", &json!({"picking_id": picking}));
-        self.press("stock.return.picking", "action_create_returns_all");
+        if Odoo::version() >= 20 {
+            self.draft_return(picking);
+            self.press("stock.picking", "action_return_all");
+            self.press("stock.picking", "action_confirm");
+        } else {
+            self.create("stock.return.picking", &json!({"picking_id": picking}));
+            self.press("stock.return.picking", "action_create_returns_all");
+        }
+    }
+
+    /// Creates the return of a part of the stock move with this id, and leaves it open.
+    pub fn announce_partial_return(&self, stock_move: i64, qty: i64) {
+        let [picking, product] = ["picking_id", "product_id"].map(|column| {
+            let of_move = format!("stock_move WHERE id = {stock_move}");
+            let id = self.odoo.lines(column, &of_move).concat();
+            id.parse::<i64>().expect("an id")
+        });
+
+        if Odoo::version() >= 20 {
+            let draft = self.draft_return(picking);
+            let others = json!([
+                ["picking_id", "=", draft],
+                ["origin_returned_move_id", "!=", stock_move]
+            ]);
+            let others = self
+                .odoo
+                .staff("stock.move/search", &json!({"domain": others}));
+            self.odoo
+                .staff("stock.move/unlink", &json!({"ids": others}));
+            self.change("stock.move", "true", &json!({"product_uom_qty": qty}));
+            self.press("stock.picking", "action_confirm");
+        } else {
+            // Odoo 17 computes no return location for a dialog that is created with its rows.
+            self.create("stock.return.picking", &json!({"picking_id": picking}));
+            let row = json!([0, 0, {"move_id": stock_move, "product_id": product, "quantity": qty, "to_refund": true}]);
+            let rows = json!({"product_return_moves": [[5], row]});
+            self.change("stock.return.picking", "true", &rows);
+            self.press("stock.return.picking", "action_create_returns");
+        }
+    }
+
+    /// Odoo 20 has no dialog for returns. Returns the id of a draft whose quantities are 0.
+    fn draft_return(&self, picking: i64) -> i64 {
+        self.odoo
+            .staff("stock.picking/action_return", &json!({"ids": [picking]}));
+        self.odoo.id("stock_picking")
     }
 }

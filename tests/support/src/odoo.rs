@@ -107,7 +107,7 @@ pub struct Odoo {
     external: BTreeMap<String, (String, usize)>,
     /// The version that it reports, if not 19.0.
     pub version: Option<&'static str>,
-    /// A field that no model has.
+    /// A field that no model has, or one that a single model lacks, such as `res.currency/date`.
     pub missing_field: Option<&'static str>,
     /// The id of a tax that searches leave out.
     pub archived_tax: Option<u32>,
@@ -254,7 +254,7 @@ impl Odoo {
             "default_get" => {
                 Ok(json!({"company_id": 1, "property_account_receivable_id": revenue::RECEIVABLE}))
             }
-            "fields_get" => Ok(self.fields(sent)),
+            "fields_get" => Ok(self.fields(model, sent)),
             "has_group" => Ok(json!(self.forbidden != Some("sales of others"))),
             "has_access" => Ok(json!(self.forbidden != Some(model))),
             _ if self.forbidden == Some(model)
@@ -349,7 +349,7 @@ impl Odoo {
         Value::Null
     }
 
-    fn fields(&self, sent: &Value) -> Value {
+    fn fields(&self, model: &str, sent: &Value) -> Value {
         let names = sent["allfields"].as_array().into_iter().flatten().map(text);
         let describe = |name| {
             if name == "product_uom_qty" {
@@ -360,6 +360,7 @@ impl Odoo {
         };
         names
             .filter(|name| self.missing_field != Some(name))
+            .filter(|name| self.missing_field != Some(&format!("{model}/{name}")))
             .map(|name| (name, describe(name)))
             .collect()
     }

@@ -5,17 +5,17 @@ use model::json::Json;
 use rust_decimal::Decimal;
 
 use crate::master_data::company;
-use crate::record::{DOCUMENT, decimal, linked_id};
+use crate::record::{DOCUMENT, decimal, id_list, linked_id};
 use crate::session::Session;
 
 /// Whether a foreign currency has no rate. One that the company's own currency is quoted against
 /// has no rates of its own either, but isn't converted at 1:1.
 pub(crate) async fn is_missing(session: &Session<'_>, currency: i64) -> Result<bool, Failure> {
-    let fields = ["date", "rate"];
+    let fields = ["rate", "rate_ids"];
     let record = session.api.read("res.currency", currency, &fields).await?;
 
     Ok(record.is_some_and(|record| {
-        record.text("date").is_none() && decimal(&record, "rate") == Some(Decimal::ONE)
+        id_list(&record, "rate_ids").is_empty() && decimal(&record, "rate") == Some(Decimal::ONE)
     }))
 }
 

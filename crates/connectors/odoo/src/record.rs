@@ -17,6 +17,8 @@ pub(crate) const CONTACT: &str = "res.partner";
 pub(crate) const PICKING: &str = "stock.picking";
 /// The quantity of one product in a [`PICKING`].
 pub(crate) const STOCK_MOVE: &str = "stock.move";
+/// A component in the bill of materials of a kit.
+pub(crate) const KIT_LINE: &str = "mrp.bom.line";
 /// An invoice, a credit note, or any other journal entry.
 pub(crate) const DOCUMENT: &str = "account.move";
 /// A line of a [`DOCUMENT`].

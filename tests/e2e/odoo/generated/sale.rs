@@ -93,7 +93,6 @@ pub struct Document {
 struct Move {
     id: i64,
     picking_id: i64,
-    product_id: i64,
     qty: i64,
 }
 
@@ -320,7 +319,7 @@ impl<'a> Sale<'a> {
 
     fn moves(&self, line: &Line, condition: &str) -> Vec<Move> {
         let query = format!(
-            "SELECT id, picking_id, product_id, product_uom_qty::int AS qty FROM stock_move
+            "SELECT id, picking_id, product_uom_qty::int AS qty FROM stock_move
              WHERE sale_line_id = {} AND {condition} AND {LEAVES} ORDER BY id",
             line.id
         );
@@ -371,18 +370,7 @@ impl<'a> Sale<'a> {
         let Some(left) = self.moves(line, "state = 'done'").pop() else {
             return;
         };
-        let row = json!([0, 0, {"move_id": left.id, "product_id": left.product_id, "quantity": qty, "to_refund": true}]);
-        // Odoo 17 computes no return location for a wizard that is created with its rows.
-        let wizard = self.create(
-            "stock.return.picking",
-            &json!({"picking_id": left.picking_id}),
-        );
-        self.call(
-            "stock.return.picking/write",
-            &[wizard],
-            json!({"vals": {"product_return_moves": [[5], row]}}),
-        );
-        self.press("stock.return.picking/action_create_returns", wizard);
+        self.tenant.announce_partial_return(left.id, qty);
         self.call(
             "stock.move/write",
             &[self.tenant.odoo.id("stock_move")],

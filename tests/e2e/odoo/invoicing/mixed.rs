@@ -135,13 +135,10 @@ impl Purchase {
         let parcel = tenant
             .odoo
             .id(&format!("stock_picking WHERE sale_id = {sale}"));
-        tenant.create("stock.return.picking", &json!({"picking_id": parcel}));
-        let line = tenant.odoo.id("stock_return_picking_line");
-        tenant.odoo.staff(
-            "stock.return.picking.line/write",
-            &json!({"ids": [line], "vals": {"quantity": qty}}),
-        );
-        tenant.press("stock.return.picking", "action_create_returns");
+        let shipped = tenant
+            .odoo
+            .id(&format!("stock_move WHERE picking_id = {parcel}"));
+        tenant.announce_partial_return(shipped, qty.into());
         tenant.validate(tenant.odoo.id("stock_picking"), qty, "BACK");
     }
 }

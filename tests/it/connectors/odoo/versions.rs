@@ -157,10 +157,14 @@ async fn an_upgrade_of_odoo_needs_no_new_settings() {
 }
 
 #[actix_web::test]
-async fn either_name_of_a_stock_moves_final_location_passes_the_check() {
+async fn either_name_of_a_renamed_field_passes_the_check() {
     for (version, missing) in [
         ("19.0", "forecasted_location_id"),
         ("20.0", "location_final_id"),
+        ("19.0", "mrp.bom.line/uom_id"),
+        ("20.0", "mrp.bom.line/product_uom_id"),
+        ("19.0", "res.currency/rate_date"),
+        ("20.0", "res.currency/date"),
     ] {
         let odoo = FakeOdoo::start();
         odoo.with(|odoo| (odoo.version, odoo.missing_field) = (Some(version), Some(missing)));
@@ -198,11 +202,11 @@ async fn check_says_what_a_version_lacks() {
 }
 
 #[actix_web::test]
-async fn odoo_20_gets_a_warning_and_sells_by_weight() {
+async fn a_later_version_gets_a_warning_and_sells_by_weight() {
     let odoo = FakeOdoo::start();
-    odoo.with(|odoo| (odoo.version, odoo.missing_field) = (Some("20.0"), Some("rounding")));
+    odoo.with(|odoo| (odoo.version, odoo.missing_field) = (Some("21.0"), Some("rounding")));
     let gateway = gateway(&odoo);
-    assert_snapshot!(gateway.choices().await.expect("it responds")[0], @"warning: the service is tested up to Odoo 19, and this is Odoo 20.0; begin with --target draft, and compare the first orders");
+    assert_snapshot!(gateway.choices().await.expect("it responds")[0], @"warning: the service is tested up to Odoo 20, and this is Odoo 21.0; begin with --target draft, and compare the first orders");
     let order = json!({"customerId": "c", "currency": "EUR", "items": [{"sku": "COFFEE", "qty": 250, "unit": "GRM"}]});
     gateway.send(&created(&order)).await.expect("it is created");
     assert_eq!(

@@ -15,12 +15,12 @@ use serde_json::{Map, Value, json};
 
 use super::{Api, Cached};
 use crate::record::{
-    FINAL_LOCATION, PAYMENT, PRICE_DIGITS, PRODUCT, SALE, SALE_LINE, STOCK_MOVE, decimal, id_list,
-    ids, linked_id,
+    FINAL_LOCATION, KIT_LINE, PAYMENT, PRICE_DIGITS, PRODUCT, SALE, SALE_LINE, STOCK_MOVE, decimal,
+    id_list, ids, linked_id,
 };
 
 const OLDEST: u32 = 17;
-const NEWEST_TESTED: u32 = 19;
+const NEWEST_TESTED: u32 = 20;
 
 const FISCAL_POSITION: &str = "account.fiscal.position";
 const TAX_PAIR: &str = "account.fiscal.position.tax";
@@ -294,12 +294,25 @@ impl Api {
         Ok(companies.iter().find_map(|one| linked_id(one, FIELD)))
     }
 
-    /// The field with the place where a stock move's goods end up. Odoo 20 has renamed it.
+    /// The field with the place where a stock move's goods end up.
     pub(crate) async fn final_location_field(&self) -> Result<&'static str, Failure> {
-        let [in_19, in_20] = FINAL_LOCATION;
+        self.name_since_20(STOCK_MOVE, FINAL_LOCATION).await
+    }
 
-        let is_renamed = self.field(STOCK_MOVE, in_19).await?.is_none()
-            && self.field(STOCK_MOVE, in_20).await?.is_some();
+    /// The field with the unit of a kit's component.
+    pub(crate) async fn kit_unit_field(&self) -> Result<&'static str, Failure> {
+        self.name_since_20(KIT_LINE, ["product_uom_id", "uom_id"])
+            .await
+    }
+
+    /// This server's name for a field that Odoo 20 has renamed.
+    async fn name_since_20(
+        &self,
+        model: &str,
+        [in_19, in_20]: [&'static str; 2],
+    ) -> Result<&'static str, Failure> {
+        let is_renamed =
+            self.field(model, in_19).await?.is_none() && self.field(model, in_20).await?.is_some();
         Ok(if is_renamed { in_20 } else { in_19 })
     }
 

@@ -35,6 +35,7 @@ pub(crate) async fn lines_of(
     let mut kits = BTreeMap::new();
 
     for products in products.chunks(KITS_AT_ONCE) {
+        let unit_field = api.kit_unit_field().await?;
         let domain = json!([
             ["type", "=", "phantom"],
             ["product_tmpl_id.product_variant_ids", "in", products],
@@ -42,7 +43,7 @@ pub(crate) async fn lines_of(
         let values = json!({"attribute_id": {}, "ptav_product_variant_ids": {}});
         let line = json!({
             "product_id": {"fields": {"display_name": {}, "uom_id": {}}},
-            "product_qty": {}, "product_uom_id": {}, "child_bom_id": {},
+            "product_qty": {}, unit_field: {}, "child_bom_id": {},
             "bom_product_template_attribute_value_ids": {"fields": values},
         });
         let fields = json!({
@@ -62,7 +63,8 @@ pub(crate) async fn lines_of(
             if let Some(bill) = bills.iter().find(|bill| is_bill_for(bill, product)) {
                 let lines = records(bill, "bom_line_ids").iter();
                 let lines = lines.filter(|line| is_line_for(line, product));
-                kits.insert(product, lines.filter_map(|one| read(one, bill)).collect());
+                let lines = lines.filter_map(|line| read(line, bill, unit_field));
+                kits.insert(product, lines.collect());
             }
         }
     }
@@ -92,7 +94,7 @@ fn is_line_for(line: &Json, product: i64) -> bool {
     asked == met
 }
 
-fn read(line: &Json, bill: &Json) -> Option<KitLine> {
+fn read(line: &Json, bill: &Json, unit_field: &str) -> Option<KitLine> {
     let component = line.get("product_id")?;
     let kits_per_bill = value::quantity(bill, "product_qty")?;
 
@@ -103,7 +105,7 @@ fn read(line: &Json, bill: &Json) -> Option<KitLine> {
             .unwrap_or_default()
             .to_owned(),
         qty: value::quantity(line, "product_qty")?.checked_div(kits_per_bill)?,
-        units: linked_id(line, "product_uom_id").zip(linked_id(component, "uom_id")),
+        units: linked_id(line, unit_field).zip(linked_id(component, "uom_id")),
         is_kit: linked_id(line, "child_bom_id").is_some(),
     })
 }

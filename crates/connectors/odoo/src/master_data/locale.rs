@@ -3,7 +3,6 @@
 use connector::Failure;
 use connector::erp::text::non_blank;
 use connector::erp::value;
-use model::json::Json;
 use model::order::{Address, Order};
 use serde_json::json;
 
@@ -47,14 +46,12 @@ pub(super) async fn state_of(api: &Api, address: &Address) -> Result<Option<i64>
         .search("res.country.state", domain, &["code", "name"])
         .await?;
 
-    let wanted = region::key(country, region::in_odoo(country, region));
-    let has = |state: &&Json, field: &str| {
-        state
-            .text(field)
-            .is_some_and(|text| region::key(country, text) == wanted)
-    };
-    let mut states = states.iter();
-    let state = states.find(|state| has(state, "code") || has(state, "name"));
+    let state = region::find(
+        &states,
+        |state| [state.text("code"), state.text("name")],
+        country,
+        region,
+    );
     Ok(state.and_then(|state| value::id(state, &["id"])))
 }
 

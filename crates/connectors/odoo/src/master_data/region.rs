@@ -48,6 +48,7 @@ const ALIASES: &[(&str, &str)] = &[
         "JHR=01 KDH=02 KTN=03 MLK=04 NSN=05 PHG=06 PNG=07 PRK=08 PLS=09 SGR=10 TRG=11 SBH=12 \
          SWK=13 KUL=14 LBN=15 PJY=16",
     ),
+    ("PA", "PA-10=13 PA-EM=11 PA-KY=10 PA-NB=12"),
     (
         "PE",
         "AMA=01 ANC=02 APU=03 ARE=04 AYA=05 CAJ=06 CAL=07 CUS=08 HUV=09 HUC=10 ICA=11 JUN=12 \
@@ -58,8 +59,26 @@ const ALIASES: &[(&str, &str)] = &[
     ("PK", "IS=IS/ICT JK=AJK KP=KP/KPK"),
 ];
 
+/// The state that a shop's region stands for. `names` gives the code and the name of a state. An
+/// alias counts only if Odoo has it, because Odoo 20 has taken over some of the shops' codes.
+pub(super) fn find<'a, T>(
+    states: &'a [T],
+    names: impl Fn(&'a T) -> [Option<&'a str>; 2],
+    country: &str,
+    region: &str,
+) -> Option<&'a T> {
+    let with_name = |wanted: &str| {
+        let wanted = key(country, wanted);
+        states.iter().find(|state| {
+            let mut names = names(state).into_iter().flatten();
+            names.any(|name| key(country, name) == wanted)
+        })
+    };
+    with_name(in_odoo(country, region)).or_else(|| with_name(region))
+}
+
 /// Odoo's code for a shop's region, or else the region as it is.
-pub(super) fn in_odoo<'a>(country: &str, region: &'a str) -> &'a str {
+fn in_odoo<'a>(country: &str, region: &'a str) -> &'a str {
     let of_country = ALIASES.iter().filter(|(code, _)| *code == country);
     let mut pairs = of_country
         .flat_map(|(_, pairs)| pairs.split(' '))
@@ -70,7 +89,7 @@ pub(super) fn in_odoo<'a>(country: &str, region: &'a str) -> &'a str {
 }
 
 /// A code or a name for comparison. `JP13`, `JP-13` and `13` are one region.
-pub(super) fn key(country: &str, region: &str) -> String {
+fn key(country: &str, region: &str) -> String {
     without_country(country, region)
         .unwrap_or(region)
         .to_lowercase()
@@ -108,11 +127,15 @@ mod tests {
             ("MX", "MX", "MEX"),
             ("MY", "KUL", "MY-14"),
             ("US", "ca", "CA"),
+            // Up to Odoo 19, and since Odoo 20.
+            ("PK", "JK", "AJK"),
+            ("PK", "JK", "PK-JK"),
+            ("PA", "PA-10", "13"),
+            ("PA", "PA-KY", "10"),
         ] {
-            assert_eq!(
-                key(country, in_odoo(country, of_shop)),
-                key(country, of_odoo)
-            );
+            let states = ["10", of_odoo];
+            let found = find(&states, |code| [Some(*code), None], country, of_shop);
+            assert_eq!(found, Some(&of_odoo), "{of_shop}");
         }
 
         assert!(is_internal_code("BG", "BG-01"));

@@ -4,7 +4,7 @@
 use connector::Failure;
 use serde_json::json;
 
-use crate::record::{SALE, STOCK_MOVE};
+use crate::record::{KIT_LINE, PRODUCT, SALE, STOCK_MOVE};
 use crate::session::Session;
 
 /// Models, each with the names that its fields have in Odoo 19.
@@ -65,7 +65,7 @@ const REQUIRED: Fields = &[
     ),
     ("res.country", "code"),
     ("res.country.state", "code country_id name"),
-    ("res.currency", "date decimal_places rate"),
+    ("res.currency", "decimal_places rate rate_ids"),
     ("res.lang", "code"),
     (
         "res.partner",
@@ -116,8 +116,7 @@ const OF_KITS: Fields = &[
     ),
     (
         "mrp.bom.line",
-        "bom_product_template_attribute_value_ids child_bom_id product_id product_qty \
-         product_uom_id",
+        "bom_product_template_attribute_value_ids child_bom_id product_id product_qty",
     ),
     ("product.template", "product_variant_ids"),
     (
@@ -136,12 +135,6 @@ const OF_SENDING: Fields = &[
     ("res.company", "email"),
 ];
 
-/// The model and field that show an optional app, and the fields that are then used.
-const OPTIONAL: [(&str, &str, Fields); 2] = [
-    (SALE, "carrier_id", OF_CARRIERS),
-    ("product.product", "is_kits", OF_KITS),
-];
-
 /// Fails with the fields that Odoo lacks, or hides from the API user.
 pub(super) async fn check(session: &Session<'_>) -> Result<(), Failure> {
     let api = &session.api;
@@ -151,10 +144,12 @@ pub(super) async fn check(session: &Session<'_>) -> Result<(), Failure> {
     if session.options.bookkeeping.send_invoices {
         used.extend(OF_SENDING);
     }
-    for (model, field, fields) in OPTIONAL {
-        if api.field(model, field).await?.is_some() {
-            used.extend(fields);
-        }
+    if api.field(SALE, "carrier_id").await?.is_some() {
+        used.extend(OF_CARRIERS);
+    }
+    if api.field(PRODUCT, "is_kits").await?.is_some() {
+        used.extend(OF_KITS);
+        used.push((KIT_LINE, api.kit_unit_field().await?));
     }
 
     let mut missing = Vec::new();
