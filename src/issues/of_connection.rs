@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use diesel::prelude::*;
 
-use super::stored::{IssueRow, delete, insert};
+use super::stored::{IssueRow, delete, insert, reword};
 use super::{Issue, IssueCode, IssueState};
 use crate::db::schema::issues;
 use crate::db::{Db, DbError, Timestamp};
@@ -21,7 +21,8 @@ const NO_CHANNEL: &str = "";
 /// How long before its expiry an API key is reported.
 const KEY_NOTICE: Duration = Duration::from_hours(14 * 24);
 
-/// Raises the issue of a setting for which an order waits, unless it is raised already.
+/// Raises the issue of a setting for which an order waits. An open one gets this order's text,
+/// because the setting that it asks for may have been made, while this order needs another.
 ///
 /// An operator who closes the issue decides only about the drafts that exist. `is_order_new` says
 /// that this order has just begun to wait, which brings a closed issue back.
@@ -32,9 +33,10 @@ pub fn raise(
     is_order_new: bool,
 ) -> Result<(), DbError> {
     let stored = rows_of_setting(db, tenant_id, &issue.subject)?;
-    let is_open = stored.iter().any(|row| row.state == IssueState::Open);
-    let stays_closed = !stored.is_empty() && !is_order_new;
-    if is_open || stays_closed {
+    if let Some(open) = stored.iter().find(|row| row.state == IssueState::Open) {
+        return reword(db, open, issue);
+    }
+    if !stored.is_empty() && !is_order_new {
         return Ok(());
     }
 

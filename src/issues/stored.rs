@@ -120,6 +120,18 @@ pub(super) fn insert(db: &mut Db, row: &IssueRow) -> Result<(), DbError> {
 }
 
 /// Deletes a row, unless an operator has closed its issue since the row was read.
+/// Gives a row the text of an issue with the same code and subject.
+pub(super) fn reword(db: &mut Db, row: &IssueRow, issue: &Issue) -> Result<(), DbError> {
+    let params = to_json(&issue.params);
+    if params != row.params {
+        let stored = issues::table.find((&row.tenant_id, &row.issue_id));
+        on_db!(db, |conn| diesel::update(stored)
+            .set(issues::params.eq(&params))
+            .execute(conn))?;
+    }
+    Ok(())
+}
+
 pub(super) fn delete(db: &mut Db, row: &IssueRow) -> Result<(), DbError> {
     let unchanged_row = issues::table
         .find((&row.tenant_id, &row.issue_id))

@@ -71,6 +71,8 @@ fn set_price(line: &mut OrderLine, euros: i64, product: Product) {
         rate: Some(RATES[product].into()),
         amount: Some(tax_in(euros, product)),
         category: None,
+        rate_id: None,
+        label: None,
     }];
 }
 

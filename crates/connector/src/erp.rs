@@ -16,6 +16,7 @@ use url::Url;
 
 use crate::outcome::Confirmation;
 use crate::price_sync::ErpPrices;
+use crate::shop::ShopApi;
 use crate::stock::{Progress, Stock};
 use crate::{Access, Failure, Receipt, Settings};
 
@@ -209,6 +210,16 @@ pub trait Gateway: Send + Sync {
     /// The ambiguities in the ERP's master data that an operator has to resolve, each with the
     /// options that do so.
     async fn choices(&self) -> Result<Vec<String>, Failure> {
+        Ok(Vec::new())
+    }
+
+    /// Like [`Gateway::choices`], for the tax rates and the payment methods of a shop.
+    async fn choices_for_shop(
+        &self,
+        shop: &dyn ShopApi,
+        channel: &str,
+    ) -> Result<Vec<String>, Failure> {
+        let _ = (shop, channel);
         Ok(Vec::new())
     }
 

@@ -15,8 +15,8 @@ mod message;
 mod snapshot;
 
 pub use api::{
-    ApiAccess, ChangedOrders, OrderStage, ShopApi, ShopError, ShopErrorKind, ShopResult, Unlisted,
-    WebhookStatus, WebhookTarget,
+    ApiAccess, ChangedOrders, ChargedTaxes, Checkout, OrderStage, ShopApi, ShopError,
+    ShopErrorKind, ShopResult, Unlisted, WebhookStatus, WebhookTarget,
 };
 pub use ledger::Fulfilment;
 pub use message::{ShopGateway, ShopMessage, ShopOutgoing, Subject};

@@ -96,15 +96,16 @@ impl Source {
                 _ => format!("variant {}", id_in_shop(name)),
             },
             Source::Line(kind) => format!("{} lines", kind.as_str().replace('_', " ")),
-            Source::Tax(name) => match split_tax(name) {
-                (Some(scope), rate) => format!("{rate} % tax ({scope})"),
-                (None, rate) => format!("{rate} % tax"),
+            Source::Tax(name) => match (split_tax(name), rate_id_in(name)) {
+                ((_, rate), Some(id)) => format!("{rate} % tax (rate {})", id_in_shop(id)),
+                ((Some(scope), rate), None) => format!("{rate} % tax ({scope})"),
+                ((None, rate), None) => format!("{rate} % tax"),
             },
         }
     }
 }
 
-/// The number that a shop shows for a variant: `22` for the id `web#22~2cbf9fb4a4a0`.
+/// The number that a shop shows for a variant or a rate: `22` for the id `web#22~2cbf9fb4a4a0`.
 fn id_in_shop(variant_id: &str) -> &str {
     crate::shop::variation_of(variant_id)
         .rsplit_once('#')
@@ -122,11 +123,17 @@ impl fmt::Display for Source {
     }
 }
 
-/// Splits the name of a tax rate, such as `21`, `ES:21` or `EU:0`, into scope and rate.
+/// Splits the name of a tax rate, such as `21`, `ES:21`, `EU:0` or `4@web#7`, into scope and rate.
 #[must_use]
 pub fn split_tax(name: &str) -> (Option<&str>, &str) {
+    let name = name.split_once('@').map_or(name, |(rate, _)| rate);
     name.split_once(':')
         .map_or((None, name), |(scope, rate)| (Some(scope), rate))
+}
+
+/// The shop's id in the name of a regional tax: `web#7` in `4@web#7`.
+pub(crate) fn rate_id_in(name: &str) -> Option<&str> {
+    name.split_once('@').map(|(_, id)| id)
 }
 
 /// The rates in the name of a tax, lowest first. `IN:9+9` names two taxes on one line.
@@ -143,6 +150,13 @@ pub(crate) fn parse_tax(name: &str) -> Result<(Option<&str>, Vec<Decimal>), Stri
     let rates = rates_in(name)
         .ok_or_else(|| format!("'{text}' is not a rate in percent, such as 19 or 5.5"))?;
     let is_zero = rates == [Decimal::ZERO];
+    if rate_id_in(name)
+        .is_some_and(|id| id.is_empty() || scope.is_some() || is_zero || rates.len() > 1)
+    {
+        return Err(format!(
+            "'{name}' is not a regional tax; expected one rate and the shop's ID for it, such as 4@web#7"
+        ));
+    }
     let is_valid =
         |scope: &str| is_country(scope) || (is_zero && [EU_SCOPE, EXPORT_SCOPE].contains(&scope));
     if let Some(scope) = scope.filter(|scope| !is_valid(scope)) {
@@ -168,6 +182,7 @@ mod tests {
             "tax:DE:5.5",
             "tax:EU:0",
             "tax:IN:9+9",
+            "tax:4@web:us#7",
         ] {
             assert_eq!(
                 Source::from_text(text)
@@ -184,6 +199,9 @@ mod tests {
             "line:freight",
             "tax:high",
             "tax:XX:19",
+            "tax:4@",
+            "tax:US:4@7",
+            "tax:4+4@7",
             "unit:KGM",
         ] {
             assert_eq!(Source::from_text(text), None, "{text}");

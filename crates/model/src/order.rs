@@ -150,6 +150,11 @@ crate::body! {
         amount: Option<Amount>,
         /// The tax category, such as a UN/ECE 5305 code.
         category: Option<Code>,
+        /// The shop's ID for the tax of a state, county or city, which the percentage alone doesn't
+        /// identify. It must be unique across all of the tenant's shops, for example `web#7`.
+        rate_id: Option<Text<1, 200>>,
+        /// The shop's name for the tax with this `rateId`, such as `Albany County`.
+        label: Option<Name>,
     }
 
     /// An option that the customer chose for a line.

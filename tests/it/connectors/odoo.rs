@@ -14,6 +14,7 @@ mod money;
 mod refunds;
 mod requests;
 mod revenue;
+mod taxes;
 mod versions;
 
 use super::sales::{self, delivery, name_of, small, submit_order};
@@ -690,7 +691,6 @@ async fn cli_sets_and_checks_an_odoo_connection(world: World) {
     // The most important advice comes first.
     assert_snapshot!(said, @"
     tenant 'acme' is connected to 'odoo'; 0 messages are pending
-    the ERP has several taxes of 19 %, and your products have '19%'; to use it, run 'erp change' with --tax DE:19=14
     set a product for shipping with --shipping-sku; without one, orders with shipping are rejected
     set a product for rounding lines with --rounding-sku; without one, an order needs attention whenever the ERP rounds it differently from the shop
     restart the service if it was already running when ORDERS_SECRET_HOOK was set

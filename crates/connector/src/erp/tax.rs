@@ -5,7 +5,8 @@
 //! A configured tax is used or reported, never replaced by another.
 //!
 //! A line in India has a central tax of 9 % and a state tax of 9 %. It needs two taxes of the ERP,
-//! or one *group* of two taxes, which an operator chooses as `IN:9+9`.
+//! or one *group* of two taxes, which an operator chooses as `IN:9+9`. A tax that carries the
+//! shop's id of its rate is matched by that id instead.
 
 use std::cell::RefCell;
 use std::collections::btree_map::Entry;
@@ -21,8 +22,10 @@ use super::options::Named;
 use super::price::tax_rates;
 use crate::outcome::FailureKind;
 pub use crate::source::split_tax as key;
-use crate::source::{EU_SCOPE, EXPORT_SCOPE, parse_tax, rates_in};
+use crate::source::{EU_SCOPE, EXPORT_SCOPE, parse_tax, rate_id_in, rates_in};
 use ledger::tax::{EXPORT, INTRA_EU, charged_country};
+
+mod regional;
 
 /// Bounds the work, since each rate of an order is compared with all taxes.
 const MAX_TAXES: usize = 5_000;
@@ -88,6 +91,18 @@ impl Tax {
         self.rates.len() > 1
     }
 
+    /// Its rate, or those of a group's taxes, lowest first.
+    #[must_use]
+    pub fn rates(&self) -> &[Decimal] {
+        &self.rates
+    }
+
+    /// The option that chooses it for a key such as `DE:19`.
+    #[must_use]
+    pub fn as_option(&self, key: &str) -> String {
+        format!("--tax {key}={} ('{}')", self.id, self.name)
+    }
+
     /// Whether it has this rate, or is a group with a tax that has.
     #[must_use]
     pub fn has_rate(&self, rate: Decimal) -> bool {
@@ -105,7 +120,7 @@ impl Tax {
 pub fn check(choices: &[Named]) -> Result<(), String> {
     let mut known = BTreeMap::new();
     for Named(name, _) in choices {
-        if let Some(before) = known.insert(parse_tax(name)?, name) {
+        if let Some(before) = known.insert((parse_tax(name)?, rate_id_in(name)), name) {
             return Err(format!(
                 "the rate {before} is given twice, also as {name}; choose one tax for it"
             ));
@@ -118,7 +133,24 @@ pub fn check(choices: &[Named]) -> Result<(), String> {
 fn chosen<'a>(choices: &'a [Named], scope: Option<&str>, rates: &[Decimal]) -> Option<&'a Named> {
     choices
         .iter()
-        .find(|Named(name, _)| key(name).0 == scope && rates_in(name).as_deref() == Some(rates))
+        .find(|Named(name, _)| is_named(name, scope, rates, None))
+}
+
+/// Whether a choice has this name, however its rate is spelt.
+fn is_named(name: &str, scope: Option<&str>, rates: &[Decimal], rate_id: Option<&str>) -> bool {
+    key(name).0 == scope && rate_id_in(name) == rate_id && rates_in(name).as_deref() == Some(rates)
+}
+
+/// The most specific choice for a rate.
+fn applicable<'a>(
+    choices: &'a [Named],
+    (rate, exemption): Wanted,
+    country: Option<&str>,
+) -> Option<&'a Named> {
+    let scopes = [country, exemption].into_iter().flatten().map(Some);
+    scopes
+        .chain([None])
+        .find_map(|scope| chosen(choices, scope, &[rate]))
 }
 
 /// The scopes for which a tax of 0 % is chosen. An empty text stands for all orders.
@@ -166,6 +198,17 @@ fn configured<'a>(taxes: &'a [Tax], Named(name, id): &Named) -> Result<&'a Tax, 
 
 /// A rate, and the scope of its exemption if it has one.
 type Wanted = (Decimal, Option<&'static str>);
+
+/// The only rate of a line, for an ERP whose products can have different taxes at one rate.
+#[derive(Clone, Copy, Debug)]
+pub struct SingleRate<'a> {
+    /// In percent.
+    pub rate: Decimal,
+    /// The tax that an operator has chosen for it.
+    pub chosen: Option<&'a Tax>,
+    /// Whether the line is tax-free as a supply to a business in the EU.
+    pub is_intra_eu: bool,
+}
 
 /// Resolves the tax rates of one order. Memoised, because an order may name a rate 50,000 times.
 pub struct TaxResolver<'a> {
@@ -218,6 +261,10 @@ impl<'a> TaxResolver<'a> {
         }
 
         let rates = tax_rates(line)?;
+        if let Some(taxes) = self.of_regional(line)? {
+            return Ok(taxes);
+        }
+
         let mut charged = rates.clone();
         charged.retain(|rate| !rate.is_zero());
         charged.sort_unstable();
@@ -237,6 +284,26 @@ impl<'a> TaxResolver<'a> {
             taxes.extend(self.of_one_rate(wanted)?);
         }
         Ok(taxes)
+    }
+
+    /// The rate of a line. `None` if it has several, a regional one, or a choice that is wrong.
+    #[must_use]
+    pub fn single_rate(&self, line: &OrderLine) -> Option<SingleRate<'a>> {
+        let [rate] = tax_rates(line).ok()?[..] else {
+            return None;
+        };
+        if self.is_regional(line) {
+            return None;
+        }
+
+        let exemption = self.exemption(line).filter(|_| rate.is_zero());
+        let choice = applicable(self.choices, (rate, exemption), self.country);
+        let chosen = choice.map(|choice| configured(self.taxes, choice));
+        Some(SingleRate {
+            rate,
+            chosen: chosen.transpose().ok()?,
+            is_intra_eu: exemption == Some(EU_SCOPE),
+        })
     }
 
     /// The scope of the choice that gives a tax-free line its reason.
@@ -355,9 +422,9 @@ impl<'a> TaxResolver<'a> {
 
 /// Adds a choice, in place of any other for the same scope and rate.
 pub(super) fn choose(choices: &mut Vec<Named>, choice: Named) {
-    let scope = key(&choice.0).0;
-    let rates = rates_in(&choice.0);
-    choices.retain(|Named(name, _)| key(name).0 != scope || rates_in(name) != rates);
+    let Named(new, _) = &choice;
+    let rates = rates_in(new).unwrap_or_default();
+    choices.retain(|Named(name, _)| !is_named(name, key(new).0, &rates, rate_id_in(new)));
     choices.push(choice);
 }
 
@@ -389,12 +456,7 @@ fn of_rate<'a>(
     country: Option<&str>,
     choices: &[Named],
 ) -> Result<Option<&'a Tax>, String> {
-    let mut scopes = [country, exemption]
-        .into_iter()
-        .flatten()
-        .map(Some)
-        .chain([None]);
-    if let Some(choice) = scopes.find_map(|scope| chosen(choices, scope, &[rate])) {
+    if let Some(choice) = applicable(choices, (rate, exemption), country) {
         return configured(taxes, choice).map(Some);
     }
 
@@ -457,8 +519,19 @@ fn as_options(taxes: &[&Tax], scope: Option<&str>) -> String {
 /// The option that selects this tax.
 fn as_option(tax: &Tax, scope: Option<&str>) -> String {
     let scope = scope.map_or_default(|scope| format!("{scope}:"));
-    let rates = rates_text(&tax.rates);
-    format!("--tax {scope}{rates}={} ('{}')", tax.id, tax.name)
+    tax.as_option(&format!("{scope}{}", rates_text(&tax.rates)))
+}
+
+/// Each choice of one tax for a whole rate, with its name. Wrong choices are left out.
+#[must_use]
+pub fn chosen_by_rate<'a>(taxes: &'a [Tax], choices: &'a [Named]) -> Vec<(&'a str, &'a Tax)> {
+    let by_rate = choices
+        .iter()
+        .filter(|Named(name, _)| rate_id_in(name).is_none());
+    by_rate
+        .filter_map(|choice| Some((choice.0.as_str(), configured(taxes, choice).ok()?)))
+        .filter(|(_, tax)| !tax.is_group())
+        .collect()
 }
 
 /// What would make orders fail: choices that name no matching tax, and a standard rate that cannot
@@ -501,12 +574,12 @@ pub fn choices(taxes: &[Tax], choices: &[Named]) -> Vec<String> {
         .collect();
     let of = |rate: Decimal| {
         let matching = with_rates(taxes, &[rate]);
-        let is_named = |tax: &&&Tax| choices.iter().any(|Named(_, id)| i64::from(*id) == tax.id);
+        let is_chosen = |tax: &&&Tax| choices.iter().any(|Named(_, id)| i64::from(*id) == tax.id);
         let general =
             chosen(choices, None, &[rate]).is_some_and(|choice| configured(taxes, choice).is_ok());
         let open = matching
             .iter()
-            .filter(|tax| !is_named(tax) && (!general || tax.country.is_some()));
+            .filter(|tax| !is_chosen(tax) && (!general || tax.country.is_some()));
         let open = open
             .map(|tax| as_option(tax, tax.country.as_deref()))
             .collect::<Vec<_>>()
@@ -721,6 +794,56 @@ mod tests {
             let found = outcome(&resolver, &order);
             assert_eq!(found, expected, "{rates:?} {in_erp:?} {choices:?}");
         }
+    }
+
+    #[test]
+    fn a_regional_tax_is_found_by_its_id_or_its_label_and_is_never_guessed() {
+        let tax = |id, name: &str| Tax::new(id, name.to_owned(), 4.into(), false);
+        let all = [
+            tax(1, "NY State 4%"),
+            tax(2, "Albany County 4%"),
+            tax(3, "4%"),
+            Tax::group(4, "Albany".to_owned(), &[tax(1, ""), tax(2, "")]).unwrap(),
+        ];
+        let part = |id: &str, label: &str| json!({"rate": 4, "rateId": id, "label": label});
+        let [state, albany] = [part("s", "NY state"), part("a", "Albany County")];
+        let (syracuse, twin) = (part("o", "County"), part("t", "NY State"));
+
+        for (parts, in_erp, choices, expected) in [
+            (json!([albany]), &[1, 2][..], &["US:4=1"][..], "[2]"),
+            (json!([state, albany]), &[1, 2, 3], &[], "[1, 2]"),
+            (json!([albany]), &[1, 2], &["4.0@a=1"], "[1]"),
+            (json!([state, syracuse]), &[1, 2, 3], &["4@o=3"], "[1, 3]"),
+            // Neither a group nor a choice by rate decides for another county.
+            (
+                json!([state, syracuse]),
+                &[1, 2, 4],
+                &["US:4+4=4"],
+                "tax:4@o",
+            ),
+            (json!([syracuse]), &[1, 2], &["US:4=1"], "tax:4@o"),
+            (json!([syracuse]), &[1, 2], &["4@o=9"], "tax:4@o"),
+            // Two parts never get one tax.
+            (json!([state, syracuse]), &[1], &[], "tax:4@o"),
+            (json!([state, twin]), &[1, 2], &[], "tax:4@t"),
+            // The rate is enough while the ERP has no tax for another region.
+            (json!([syracuse]), &[1], &[], "[1]"),
+            (json!([syracuse]), &[1, 3], &["US:4=1"], "[1]"),
+            (json!([state, syracuse]), &[4], &[], "[4]"),
+            (json!([{"rate": 4}]), &[1, 2], &["US:4=1", "4@a=2"], "[1]"),
+        ] {
+            let mut taxes = all.to_vec();
+            taxes.retain(|tax| in_erp.contains(&tax.id));
+            let (order, choices) = (order("US", &parts), named(choices));
+
+            let found = outcome(&TaxResolver::new(&order, &taxes, &choices), &order);
+            assert_eq!(found, expected, "{parts} {in_erp:?} {choices:?}");
+        }
+
+        // A shop in the EU may list its national rate once for each province.
+        let (order, choices) = (order("ES", &json!([albany])), named(&["4=1"]));
+        let found = outcome(&TaxResolver::new(&order, &all, &choices), &order);
+        assert_eq!(found, "[1]");
     }
 
     #[test]

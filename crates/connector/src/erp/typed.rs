@@ -38,6 +38,9 @@ pub fn value(option: &str, typed: &str) -> Result<String, String> {
 #[must_use]
 pub fn key(option: &str, typed: &str) -> String {
     let typed = typed.trim();
+    if let ("tax", Some((rate, rate_id))) = (option, typed.split_once('@')) {
+        return format!("{}@{}", key(option, rate), rate_id.trim());
+    }
 
     match (option, typed.split_once(':')) {
         ("tax", Some((scope, rates))) => {

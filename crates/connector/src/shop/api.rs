@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use model::money::Currency;
+use model::order::Tax;
 use model::time::Timestamp;
 use rust_decimal::Decimal;
 
@@ -102,6 +103,10 @@ pub trait ShopApi: Send + Sync {
     /// The rates of the shop's tax classes.
     async fn tax_rates(&self) -> ShopResult<TaxRates>;
 
+    /// The taxes and the payment methods with which a customer can check out. `channel` is the
+    /// shop's, and makes the ids of its rates unique.
+    async fn checkout(&self, channel: &str) -> ShopResult<Checkout>;
+
     /// The shop's time zone, unless it has only a fixed offset.
     async fn time_zone(&self) -> ShopResult<Option<Tz>>;
 
@@ -113,6 +118,24 @@ pub trait ShopApi: Send + Sync {
         parent: Option<i64>,
         prices: &[(i64, Decimal)],
     ) -> ShopResult<Vec<Repriced>>;
+}
+
+/// What [`ShopApi::checkout`] returns.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Checkout {
+    /// One entry for each of the shop's rates. A shop with very many has only the first.
+    pub taxes: Vec<ChargedTaxes>,
+    /// The payment methods that are turned on, as orders name them.
+    pub payment_methods: Vec<String>,
+}
+
+/// The taxes that one line of an order can have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ChargedTaxes {
+    /// Where they're charged. `None` stands for all countries.
+    pub country: Option<String>,
+    /// A rate of the shop, after those that apply to its whole region.
+    pub taxes: Vec<Tax>,
 }
 
 /// One page of [`ShopApi::changed_orders`].

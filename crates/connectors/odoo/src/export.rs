@@ -125,7 +125,10 @@ async fn import_rows(
     }
 
     let carrier = carrier::of_order(session, order).await?;
-    let fiscal_position = fiscal_position::of_order(session, order).await?;
+    let fiscal_position = {
+        let taxes = master_data.taxes(order, session.options);
+        fiscal_position::of_lines(order, &master_data.catalogue, &taxes)
+    };
     let buyer = customer::find_or_create(session, order, message).await?;
 
     let id = ExternalId::of_sale(session.tenant, reference);

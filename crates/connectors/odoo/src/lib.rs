@@ -15,6 +15,7 @@ use connector::erp::{
     Capabilities, ChangeQuery, Changes, Driver, Gateway, MessageType, Outgoing, Verification,
 };
 use connector::price_sync::ErpPrices;
+use connector::shop::ShopApi;
 use connector::stock::{Progress, Stock};
 use connector::{Access, Failure, Receipt, Settings};
 use ledger::sale::Sale;
@@ -214,6 +215,16 @@ impl Gateway for Odoo {
 
     async fn choices(&self) -> Result<Vec<String>, Failure> {
         setup::advice(&self.fresh_session()).await
+    }
+
+    async fn choices_for_shop(
+        &self,
+        shop: &dyn ShopApi,
+        channel: &str,
+    ) -> Result<Vec<String>, Failure> {
+        let checkout = shop.checkout(channel).await;
+        let checkout = checkout.map_err(|error| Failure::Unreachable(error.message))?;
+        setup::advice_for_shop(&self.fresh_session(), &checkout).await
     }
 
     async fn key_expires_at(&self, now: Timestamp) -> Result<Option<Timestamp>, Failure> {

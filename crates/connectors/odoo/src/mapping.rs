@@ -62,8 +62,7 @@ impl<'a> Mapping<'a> {
         let resolver = if leaves_taxes_to_the_erp(self.order)? {
             None
         } else {
-            let catalogue = &self.master_data.catalogue;
-            Some(catalogue.resolver(self.order, self.options))
+            Some(self.master_data.taxes(self.order, self.options))
         };
 
         // An empty cell means a price of 0, so either all lines have a price or none has.

@@ -6,6 +6,7 @@
 use connector::Failure;
 use model::order::Order;
 
+use crate::options::Options;
 use crate::session::Session;
 
 pub(crate) mod bundle;
@@ -18,6 +19,7 @@ pub(crate) mod customer;
 pub(crate) mod fiscal_position;
 pub(crate) mod kit;
 mod legacy;
+pub(crate) mod line_taxes;
 pub(crate) mod locale;
 pub(crate) mod products;
 mod region;
@@ -25,6 +27,7 @@ pub(crate) mod units;
 
 use bundle::Roles;
 use catalogue::Catalogue;
+use line_taxes::LineTaxes;
 use products::Products;
 use units::Units;
 
@@ -51,5 +54,10 @@ impl MasterData {
             units,
             roles,
         })
+    }
+
+    /// What finds the taxes for the lines of the order.
+    pub(crate) fn taxes<'a>(&'a self, order: &'a Order, options: &'a Options) -> LineTaxes<'a> {
+        LineTaxes::new(order, &self.catalogue, options).with_products(&self.products)
     }
 }

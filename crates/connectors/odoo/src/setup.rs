@@ -18,9 +18,11 @@ mod bookkeeping;
 mod fields;
 mod problems;
 mod revenue_accounts;
+mod shop;
 mod taxes;
 
 pub(crate) use advice::advice;
+pub(crate) use shop::advice_for_shop;
 
 /// Verifies the connection, the permissions and the master data, and describes the instance.
 pub(crate) async fn check(session: &Session<'_>) -> Result<String, Failure> {

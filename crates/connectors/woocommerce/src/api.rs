@@ -331,6 +331,27 @@ pub fn numbers(body: &str) -> Option<Vec<String>> {
     )
 }
 
+/// The path that lists the shop's payment methods.
+pub(super) fn gateways() -> String {
+    format!(
+        "/wp-json/wc/v3/payment_gateways?_fields=id,enabled&_={}",
+        nonce()
+    )
+}
+
+/// Parses that list, and returns the methods that are turned on.
+pub(super) fn payment_methods(body: &str) -> Option<Vec<String>> {
+    let gateways = read(body)?;
+    let enabled = gateways.as_array()?.iter();
+    let enabled = enabled.filter(|gateway| gateway.get("enabled") == Some(&Json::Bool(true)));
+    Some(
+        enabled
+            .filter_map(|gateway| gateway.text("id"))
+            .map(str::to_owned)
+            .collect(),
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,7 +6,7 @@ use connector::erp::time_zone::Tz;
 use connector::http::{Client, Peer, Request, Response, retry_after};
 use connector::price_sync::{PriceBasis, PriceSettings, Repriced, TaxRates};
 use connector::shop::{
-    ApiAccess, ChangedOrders, OrderStage, ShopApi, ShopError, ShopErrorKind, ShopRefund,
+    ApiAccess, ChangedOrders, Checkout, OrderStage, ShopApi, ShopError, ShopErrorKind, ShopRefund,
     ShopResult, WebhookStatus, WebhookTarget,
 };
 use connector::stock::{Adjusted, Catalogue, Product, Progress};
@@ -18,7 +18,7 @@ use serde_json::json;
 
 use super::auth::{self, ApiKey};
 use super::stock::{self, Entry};
-use super::{Settings, api, price, refund};
+use super::{Settings, api, price, refund, tax_rates};
 
 mod orders;
 mod products;
@@ -127,6 +127,20 @@ impl RestClient {
         let (response, checked) = self.get_response(path).await?;
         checked?;
         parse(&response.body).ok_or_else(|| unexpected_body(&response))
+    }
+
+    /// The shop's first tax rates, and whether they are all.
+    async fn listed_rates(&self) -> ShopResult<(Vec<Json>, bool)> {
+        let mut rates = Vec::new();
+        for page in 1..=MAX_PAGES_OF_RATES {
+            let listed = self.get(&price::tax_rates(page), price::rates).await?;
+            let is_last = listed.len() < stock::PAGE;
+            rates.extend(listed);
+            if is_last {
+                return Ok((rates, true));
+            }
+        }
+        Ok((rates, false))
     }
 
     /// Requests the shop's time zone, without the key. Outside WooCommerce's routes, WordPress may
@@ -406,16 +420,27 @@ impl ShopApi for RestClient {
     async fn tax_rates(&self) -> ShopResult<TaxRates> {
         let home = self.get(&price::settings("general"), price::home).await?;
 
-        let mut rates = Vec::new();
-        for page in 1..=MAX_PAGES_OF_RATES {
-            let listed = self.get(&price::tax_rates(page), price::rates).await?;
-            let is_last = listed.len() < stock::PAGE;
-            rates.extend(listed);
-            if is_last {
-                return Ok(price::rates_at(&home, &rates));
-            }
+        let (rates, is_complete) = self.listed_rates().await?;
+        if !is_complete {
+            return Ok(TaxRates::new());
         }
-        Ok(TaxRates::new())
+        Ok(price::rates_at(&home, &rates))
+    }
+
+    async fn checkout(&self, channel: &str) -> ShopResult<Checkout> {
+        let (_, charges_taxes) = self
+            .get(&price::settings("general"), price::currency_and_taxes)
+            .await?;
+
+        let mut taxes = Vec::new();
+        if charges_taxes {
+            let (rates, _) = self.listed_rates().await?;
+            taxes = tax_rates::charged(&rates, channel);
+        }
+        Ok(Checkout {
+            taxes,
+            payment_methods: self.get(&api::gateways(), api::payment_methods).await?,
+        })
     }
 
     async fn time_zone(&self) -> ShopResult<Option<Tz>> {

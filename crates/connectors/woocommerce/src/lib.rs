@@ -30,6 +30,7 @@ mod settings;
 mod snapshot;
 mod stock;
 mod street;
+mod tax_rates;
 mod totals;
 mod webhook;
 

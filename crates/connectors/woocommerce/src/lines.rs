@@ -28,7 +28,7 @@ pub(super) struct Line {
 
 pub(super) struct Tax {
     /// The shop's id of the rate.
-    id: Option<String>,
+    pub(super) id: Option<String>,
     pub(super) rate: Option<Decimal>,
     pub(super) amount: Decimal,
 }

@@ -16,7 +16,7 @@ use super::lines::{self, Line, Tax};
 use super::read::{id, id_in, list, text};
 use super::street::{self, Role};
 use super::totals::Totals;
-use super::{Settings, decimals, place_of_supply};
+use super::{Settings, decimals, place_of_supply, tax_rates};
 
 const BLANK: &str = "The shop sent the order without its key and its customer, as it does while its database is \
     failing. If this persists, save the order in the shop.";
@@ -83,7 +83,7 @@ pub(super) fn body(shop: &Json, channel: &str, settings: &Settings) -> Result<Va
         },
         "customerId": customer,
         "currency": text(shop, "currency"),
-        "items": lines.iter().map(|line| item(line, channel)).collect::<Vec<_>>(),
+        "items": lines.iter().map(|line| item(line, shop, channel)).collect::<Vec<_>>(),
         "totals": totals.to_json(),
         "discounts": list(shop, "coupon_lines").into_iter().map(discount).collect::<Vec<_>>(),
         "billingAddress": address(billing, &street::lines(shop, Role::Billing, settings), None),
@@ -133,8 +133,17 @@ fn payment(shop: &Json, settings: &Settings) -> Value {
     filled(payment)
 }
 
-fn item(line: &Line, channel: &str) -> Value {
-    let tax = |tax: &Tax| json!({ "rate": tax.rate.map(|rate| rate.to_string()), "amount": tax.amount.to_string() });
+fn item(line: &Line, shop: &Json, channel: &str) -> Value {
+    let tax = |tax: &Tax| {
+        let mut fields = json!({ "rate": tax.rate.map(|rate| rate.to_string()), "amount": tax.amount.to_string() });
+        if let Some(id) = &tax.id
+            && let Some(label) = tax_rates::regional_label(shop, id)
+        {
+            fields["rateId"] = tax_rates::rate_id(channel, id).into();
+            fields["label"] = label.into();
+        }
+        fields
+    };
     json!({
         "lineId": line.id,
         "parentLineId": line.parent,

@@ -6,7 +6,8 @@ use model::money::Currency;
 use rust_decimal::Decimal;
 use serde_json::json;
 
-use super::read::{list, number, text};
+use super::read::{number, text};
+use super::tax_rates::is_local;
 use super::{api, stock};
 
 /// The path that lists a group of settings, such as `general` or `tax`.
@@ -56,8 +57,6 @@ pub(super) fn rates_at(home: &str, rates: &[Json]) -> TaxRates {
     let covers = |rate: &Json, field: &str, place: &str| {
         text(rate, field).is_none_or(|named| *named == *place)
     };
-    let is_local =
-        |rate: &Json| !list(rate, "postcodes").is_empty() || !list(rate, "cities").is_empty();
 
     let mut at_home: Vec<&Json> = rates.iter().collect();
     at_home.retain(|rate| covers(rate, "country", country) && covers(rate, "state", state));

@@ -6,6 +6,7 @@ use ledger::comparison::{Comparison, Difference, DifferenceKind};
 use ledger::sale::ErpId;
 use ledger::tax::{TaxByRate, is_in_eu};
 use ledger::{DocumentKind, Ledger};
+use model::order::Order;
 use order_service::issues::{Choice, Issue, IssueCode};
 use order_service::orders::money_issues::format_money;
 use rust_decimal::Decimal;
@@ -124,8 +125,8 @@ fn goal(comparison: &Comparison, ledger: &Ledger) -> String {
 
 /// The issue of a draft that has failed the check before posting.
 ///
-/// A missing setting gives an issue about the connection, whose subject and text are the same for
-/// every order that waits for that setting.
+/// A missing setting gives an issue about the connection, whose subject is the same for every
+/// order that waits for such a setting.
 pub(super) fn issue_of_flaw(kind: DocumentKind, flaw: &Flaw, ledger: &Ledger) -> Issue {
     let money = |amount: &Decimal| format_money(*amount, ledger);
     let draft = match kind {
@@ -134,7 +135,7 @@ pub(super) fn issue_of_flaw(kind: DocumentKind, flaw: &Flaw, ledger: &Ledger) ->
     };
 
     let (subject, detail) = match flaw {
-        Flaw::MissingSetting(setting) => return issue_of_setting(setting),
+        Flaw::MissingSetting(setting) => return issue_of_setting(setting, ledger.order()),
         // The subject stays empty, so that an issue that an operator has closed stays closed.
         Flaw::Total { expected, found } => (
             "",
@@ -226,6 +227,14 @@ pub(super) fn issue_of_flaw(kind: DocumentKind, flaw: &Flaw, ledger: &Ledger) ->
                  the draft."
             ),
         ),
+        Flaw::UnfitExemption { tax } => (
+            "exemption-address",
+            format!(
+                "{draft}: its tax '{tax}' belongs to no fiscal position that covers the delivery \
+                 address. If the sale is tax-free for that reason, post the draft yourself. \
+                 Otherwise, ask your accountant how to invoice it."
+            ),
+        ),
         Flaw::UnclearPosition => (
             "fiscal-position",
             format!(
@@ -241,7 +250,7 @@ pub(super) fn issue_of_flaw(kind: DocumentKind, flaw: &Flaw, ledger: &Ledger) ->
         .detail(&detail)
 }
 
-fn issue_of_setting(setting: &MissingSetting) -> Issue {
+fn issue_of_setting(setting: &MissingSetting, order: &Order) -> Issue {
     let issue = Issue::new(IssueCode::SettingMissing);
 
     match setting {
@@ -251,9 +260,15 @@ fn issue_of_setting(setting: &MissingSetting) -> Issue {
             } else {
                 format!("{scope}:0")
             };
+            let number = order.external_order_number.as_ref();
+            let example = number
+                .or(order.external_order_id.as_ref())
+                .map_or_default(|number| format!(", such as {number}"));
             issue
                 .subject("tax-free")
-                .value("the service doesn't know why some orders are tax-free")
+                .value(&format!(
+                    "the service doesn't know why some orders are tax-free{example}"
+                ))
                 .detail(&format!(
                     "Run 'erp change' with --tax {rate}=ID, or with --seller-charges-no-tax if you \
                      never charge tax. To find the ID, open the 0 % tax for these orders in the \
@@ -383,7 +398,7 @@ mod tests {
                 remedy: remedy.to_owned(),
                 unverified_account: None,
             };
-            issue_of_setting(&setting).subject
+            issue_of_setting(&setting, refunded_tax().order()).subject
         };
 
         assert_eq!(subject(20, "map Austria"), subject(10, "map Austria"));

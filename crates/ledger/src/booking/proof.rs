@@ -76,6 +76,11 @@ pub enum Flaw {
         /// The service.
         product: String,
     },
+    /// None of the fiscal positions of a tax of 0 % covers the delivery address.
+    UnfitExemption {
+        /// The name of that tax.
+        tax: String,
+    },
     /// Several fiscal positions have the invoice's taxes, and none of them is the domestic one.
     UnclearPosition,
     /// The connection lacks a setting, which other orders are going to need as well.
@@ -182,6 +187,9 @@ impl Proof<'_> {
             && let Some(flaw) = flaw_in_exemption(exempt, details.addressee.as_ref(), order)
         {
             return Finding::Flawed(flaw);
+        }
+        if let Some(tax) = details.unfit_exemption.clone() {
+            return Finding::Flawed(Flaw::UnfitExemption { tax });
         }
         if details.has_unclear_position {
             return Finding::Flawed(Flaw::UnclearPosition);

@@ -123,6 +123,8 @@ pub struct DocumentDetails {
     /// Present if the document has the tax of an intra-EU supply or of an export, and the seller is
     /// in the EU.
     pub exempt: Option<ExemptSupply>,
+    /// The name of a tax of 0 % on the document that isn't meant for its delivery address.
+    pub unfit_exemption: Option<String>,
     /// Whether several fiscal positions have the document's taxes, and nothing decides among them.
     pub has_unclear_position: bool,
     /// Whether the document is in a foreign currency for which the ERP has no exchange rate.

@@ -114,6 +114,8 @@ pub fn restated(mut order: Order) -> Order {
                 rate: None,
                 amount: Some(Decimal::ZERO),
                 category: None,
+                rate_id: None,
+                label: None,
             });
         }
         if line.taxes.iter().all(is_zero)
@@ -128,6 +130,8 @@ pub fn restated(mut order: Order) -> Order {
                 rate: Some(Decimal::ZERO),
                 amount: Some(Decimal::ZERO),
                 category,
+                rate_id: None,
+                label: None,
             }];
         }
     }

@@ -5,6 +5,7 @@ use clap::Args;
 use order_service::access::audit_log::security::Action;
 use order_service::config::{Config, SECRET_PREFIX};
 use order_service::connections::connection::{self, Connection, Destination, NO_ERP};
+use order_service::connections::shop;
 use order_service::db::{self, Db};
 use order_service::id::TenantId;
 use order_service::issues::health::{self, ConnectionId, Health, HealthState};
@@ -177,6 +178,25 @@ fn print_choices(config: &Config, connection: &Connection) {
     }
 }
 
+/// Prints what the tax rates and the payment methods of the tenant's shops still need.
+fn print_choices_for_shops(config: &Config, db: &mut Db, erp: &Connection) -> Result<(), CliError> {
+    for shop in shop::of_tenant(db, &erp.tenant_id)? {
+        let choices = remote::choices_for_shop(config, erp, &shop);
+        let lines = actix_web::rt::System::new()
+            .block_on(choices)
+            .unwrap_or_else(|failure| {
+                vec![format!(
+                    "its tax rates and payment methods weren't checked: {failure}"
+                )]
+            });
+
+        for line in lines {
+            report(printable(&format!("shop '{}': {line}", shop.channel)));
+        }
+    }
+    Ok(())
+}
+
 /// Rejects options that this kind of connection does not have, rather than ignoring them.
 pub(super) fn reject_unsupported(kind: &str, mut options: Vec<String>) -> Result<(), CliError> {
     if options.is_empty() {
@@ -246,6 +266,7 @@ pub(super) fn check(
     }
     print_choices(config, &found);
     if destination == Destination::Erp {
+        print_choices_for_shops(config, db, &found)?;
         time_zone::print_differences(config, db, &found)?;
     }
     Ok(())

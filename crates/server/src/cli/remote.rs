@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use connector::Failure;
 use connector::erp::Gateway;
+use inbox::ShopApis;
 use order_service::config::Config;
 use order_service::connections::connection::{Connection, Destination, NO_ERP};
 use order_service::connections::connectors::Gateways;
+use order_service::connections::shop::Shop;
 use order_service::db::{self, Pool};
 use order_service::id::TenantId;
 use order_service::issues::{Issue, of_connection};
@@ -44,6 +46,25 @@ pub(super) async fn choices(
     match connection.destination {
         Destination::Erp | Destination::Refunds => gateway(config, connection)?.choices().await,
         Destination::Mail | Destination::Shop(_) => Ok(Vec::new()),
+    }
+}
+
+/// Like [`choices`], for one shop of an ERP connection. `shop check` says why a shop's API can't be
+/// opened.
+///
+/// # Errors
+/// The ERP or the shop could not be queried.
+pub(super) async fn choices_for_shop(
+    config: &Config,
+    erp: &Connection,
+    shop: &Shop,
+) -> Result<Vec<String>, Failure> {
+    match ShopApis::new(config).open(shop) {
+        Ok(api) if shop.has_api() => {
+            let gateway = gateway(config, erp)?;
+            gateway.choices_for_shop(&*api, &shop.channel).await
+        }
+        _ => Ok(Vec::new()),
     }
 }
 

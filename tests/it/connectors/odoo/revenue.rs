@@ -121,6 +121,24 @@ async fn a_draft_waits_for_its_setting_and_is_then_posted() {
 }
 
 #[actix_web::test]
+async fn an_exemption_is_posted_only_for_an_address_that_its_position_covers() {
+    // The position for abroad has no criteria, and Odoo applies another one in Germany.
+    for (country, state) in [("CH", "posted"), ("DE", "draft")] {
+        let odoo = german_odoo();
+        let order = order(country, 0);
+        let without_setting = gateway(&odoo, &json!({}));
+        export(&*without_setting, &order).await;
+        invoice(&odoo, &*without_setting, &order).await;
+        let address = json!({"id": 2, "country_code": country});
+        odoo.with(|odoo| odoo.documents[0]["partner_shipping_id"] = address);
+
+        let with_setting = gateway(&odoo, &json!({"taxes": {format!("{country}:0"): 19}}));
+        let found = invoice(&odoo, &*with_setting, &order).await;
+        assert_eq!(found, format!("{state} 8120/19 8120/19"));
+    }
+}
+
+#[actix_web::test]
 async fn with_its_settings_an_invoice_needs_no_correction() {
     let settings = json!({"skus": {"shipping": ["SHIP", "7=SHIP7"]}, "taxes": {"EXPORT:0": 19}});
 

@@ -34,17 +34,19 @@ const PRODUCTS: [(u32, &str, u32); 4] = [
     (11, "SHIP7", REDUCED),
 ];
 
-/// Only the first condition of the domain counts.
+/// Of a domain, only the country counts.
 pub(super) fn fiscal_positions(domain: &Value) -> Value {
-    let (field, wanted) = (text(&domain[0][0]), &domain[0][2]);
     let position = |id: u32, name: &str, country: &str, taxes: &[u32]| {
         json!({"id": id, "name": name, "country_id.code": country, "tax_ids": taxes,
         "country_id": if country.is_empty() { json!(false) } else { json!([id, country]) }, "auto_apply": !country.is_empty()})
     };
 
-    let matches = |position: &Value| match position[field].as_array() {
-        Some(taxes) => taxes.contains(&wanted[0]),
-        None => position[field] == *wanted,
+    let matches = |position: &Value| {
+        let country = &position["country_id.code"];
+        match domain[0].as_str() {
+            Some("|") => country == "" || *country == domain[2][2],
+            _ => domain[0].is_null() || *country == domain[0][2],
+        }
     };
     [
         position(ABROAD, "Abroad", "", &[18, 19]),

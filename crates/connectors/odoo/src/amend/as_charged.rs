@@ -58,12 +58,32 @@ pub(super) fn unchanged_taxes<'a>(
 ) -> Option<&'a [i64]> {
     let row = invoiced_rows(documents, sold).pop()?;
 
-    let mut rates: Vec<Decimal> = line.taxes.iter().filter_map(|tax| tax.rate).collect();
-    rates.retain(|rate| !rate.is_zero());
-    rates.sort_unstable();
-
-    let has_same_rates = row.revenue.charged_rates() == Some(rates);
+    let has_same_rates = row.revenue.charged_rates() == Some(rates_of(line));
     (has_same_rates && goal.keeps_taxes(line)).then_some(row.price.taxes.as_slice())
+}
+
+/// Like [`unchanged_taxes`], for the taxes of the sale's line.
+pub(super) fn sold_taxes<'a>(
+    goal: &Goal<'_>,
+    line: &OrderLine,
+    sold: &SoldLine,
+    all: &'a [Tax],
+) -> Option<Vec<&'a Tax>> {
+    let taxes = taxes_with(&sold.price.taxes, all)?;
+    let rates = above_zero(taxes.iter().flat_map(|tax| tax.rates()).copied());
+
+    (!taxes.is_empty() && rates == rates_of(line) && goal.keeps_taxes(line)).then_some(taxes)
+}
+
+fn rates_of(line: &OrderLine) -> Vec<Decimal> {
+    above_zero(line.taxes.iter().filter_map(|tax| tax.rate))
+}
+
+/// Lowest first.
+fn above_zero(rates: impl Iterator<Item = Decimal>) -> Vec<Decimal> {
+    let mut rates: Vec<Decimal> = rates.filter(|rate| !rate.is_zero()).collect();
+    rates.sort_unstable();
+    rates
 }
 
 /// The taxes with these ids. `None` if one of them is no percentage, and so is not among `all`.

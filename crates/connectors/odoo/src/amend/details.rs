@@ -187,6 +187,11 @@ async fn follow_taxes(
         return Ok(());
     };
 
+    let lines = &goal.order.items;
+    if lines.len() == previous.items.len() && lines.iter().all(|line| goal.keeps_taxes(line)) {
+        return Ok(());
+    }
+
     let position = fiscal_position::of_order(session, &goal.order).await?;
     let is_written = position == linked_id(&sale.record, "fiscal_position_id");
     if is_written || position == fiscal_position::of_order(session, previous).await? {

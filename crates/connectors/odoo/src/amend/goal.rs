@@ -82,7 +82,7 @@ impl<'a> Goal<'a> {
         keeps_country
             && self
                 .earlier_versions_of(line)
-                .any(|old| kinds_of_tax(old) == kinds_of_tax(line))
+                .any(|old| has_same_taxes(old, line))
     }
 
     /// A line as it was before an amendment. Several lines can fit, if they have no ids.
@@ -130,10 +130,12 @@ impl<'a> Goal<'a> {
     }
 }
 
-/// The rate and the category of each tax on a line.
-fn kinds_of_tax(line: &OrderLine) -> Vec<(Option<Decimal>, Option<&str>)> {
-    let taxes = line.taxes.iter();
-    taxes
-        .map(|tax| (tax.rate, tax.category.as_deref()))
-        .collect()
+/// Whether two versions of a line have the same taxes, apart from their amounts. An order that was
+/// imported without the ids of its rates gets them with its first edit, which changes no tax.
+fn has_same_taxes(old: &OrderLine, new: &OrderLine) -> bool {
+    old.taxes.len() == new.taxes.len()
+        && old.taxes.iter().zip(&new.taxes).all(|(old, new)| {
+            (old.rate, &old.category) == (new.rate, &new.category)
+                && (old.rate_id.is_none() || old.rate_id == new.rate_id)
+        })
 }

@@ -180,7 +180,10 @@ fn content_changes(
         let invoiced_taxes = sold
             .and_then(|sold| as_charged::unchanged_taxes(goal, &sale.documents, line, sold))
             .and_then(|ids| as_charged::taxes_with(ids, all_taxes));
-        let mapped = match invoiced_taxes {
+        let active_taxes = &master_data.catalogue.taxes;
+        let kept_taxes =
+            invoiced_taxes.or_else(|| as_charged::sold_taxes(goal, line, sold?, active_taxes));
+        let mapped = match kept_taxes {
             Some(taxes) => mapping.line_with_taxes(line, taxes),
             None => map_line(line),
         };

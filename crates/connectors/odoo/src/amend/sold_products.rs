@@ -13,7 +13,7 @@ use super::pairing::{Pair, pair};
 use crate::master_data::MasterData;
 use crate::master_data::bundle::{self, Role};
 use crate::master_data::catalogue::Catalogue;
-use crate::master_data::products;
+use crate::master_data::products::{self, Product};
 use crate::master_data::units::Units;
 use crate::session::Session;
 
@@ -33,7 +33,14 @@ pub(super) async fn master_data(
         let Some(sold) = sold else { continue };
         let code = options.sales.skus.code_of(line).map(str::to_owned);
         let line_id = line.line_id.clone().unwrap_or_default();
-        let sold_product = vec![sold.product.clone()];
+
+        // The sale's line doesn't state its product's own taxes.
+        let mut with_code = code.iter().filter_map(|code| products.get(code)).flatten();
+        let current = with_code.find(|product| product.id == sold.product.id);
+        let sold_product = vec![Product {
+            taxes: current.map_or_default(|product| product.taxes.clone()),
+            ..sold.product.clone()
+        }];
 
         if bundles::is_bundle_service(options, sold) {
             roles.insert(line_id, Role::Covered);

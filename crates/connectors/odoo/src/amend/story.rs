@@ -283,6 +283,7 @@ fn document(id: i64, words: &[&str]) -> OdooDocument {
         addressee: None,
         fiscal_position: None,
         seller_country: None,
+        destination: None,
         has_cash_rounding: false,
         booked_on: None,
         currency_at_par: None,

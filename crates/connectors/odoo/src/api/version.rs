@@ -26,6 +26,9 @@ const FISCAL_POSITION: &str = "account.fiscal.position";
 const TAX_PAIR: &str = "account.fiscal.position.tax";
 const UNIT: &str = "uom.uom";
 
+/// The ids of a fiscal position's taxes. Before Odoo 19, each comes with the one that it replaces.
+type PositionTaxes = Vec<(i64, Option<i64>)>;
+
 /// A field of Odoo 19 that an older version has under another name, or not at all.
 struct Change {
     model: &'static str,
@@ -246,32 +249,41 @@ impl Api {
             .collect())
     }
 
-    /// The fiscal positions that match a domain, each with the ids of its taxes. Before Odoo 19 a
+    /// Whether a tax names those that it replaces, as it does since Odoo 19. Before that, a fiscal
     /// position has pairs of a tax and its replacement.
+    pub(crate) async fn links_taxes(&self) -> Result<bool, Failure> {
+        Ok(self.field(FISCAL_POSITION, "is_domestic").await?.is_some())
+    }
+
+    /// All fiscal positions, in Odoo's order, each with its taxes.
     pub(crate) async fn positions_with_taxes(
         &self,
-        domain: Value,
         fields: &[&str],
-    ) -> Result<Vec<(Json, Vec<i64>)>, Failure> {
-        if self.field(FISCAL_POSITION, "is_domestic").await?.is_some() {
+    ) -> Result<Vec<(Json, PositionTaxes)>, Failure> {
+        if self.links_taxes().await? {
             let fields = [fields, &["tax_ids", "is_domestic"]].concat();
-            let positions = self.search(FISCAL_POSITION, domain, &fields).await?;
+            let positions = self.search(FISCAL_POSITION, json!([]), &fields).await?;
             let with_taxes = |position: Json| {
-                let taxes = id_list(&position, "tax_ids");
-                (position, taxes)
+                let taxes = id_list(&position, "tax_ids").into_iter();
+                (position, taxes.map(|tax| (tax, None)).collect())
             };
             return Ok(positions.into_iter().map(with_taxes).collect());
         }
 
-        let positions = self.search(FISCAL_POSITION, domain, fields).await?;
+        let positions = self.search(FISCAL_POSITION, json!([]), fields).await?;
         let of_positions = json!([["position_id", "in", ids(&positions)]]);
-        let fields = ["position_id", "tax_dest_id"];
+        let fields = ["position_id", "tax_dest_id", "tax_src_id"];
         let pairs = self.search(TAX_PAIR, of_positions, &fields).await?;
         let with_taxes = |position: Json| {
             let taxes = pairs
                 .iter()
                 .filter(|pair| linked_id(pair, "position_id") == value::id(&position, &["id"]))
-                .filter_map(|pair| linked_id(pair, "tax_dest_id"))
+                .filter_map(|pair| {
+                    Some((
+                        linked_id(pair, "tax_dest_id")?,
+                        linked_id(pair, "tax_src_id"),
+                    ))
+                })
                 .collect();
             (position, taxes)
         };

@@ -9,6 +9,7 @@ use rust_decimal::Decimal;
 use serde_json::{Value, json};
 
 use crate::master_data::catalogue::Catalogue;
+use crate::master_data::line_taxes::LineTaxes;
 use crate::read::{DocumentRow, OdooDocument, Repair};
 use crate::record::DOCUMENT;
 use crate::revenue::Chart;
@@ -40,20 +41,17 @@ pub(super) async fn apply_settings(
         }
     }
 
-    let mut untaxed: Vec<&DocumentRow> = draft.rows.iter().collect();
-    untaxed.retain(|row| row.lacks_tax(session.options));
-    if !untaxed.is_empty()
-        && let Some(tax) = tax_free_reason(session, ledger).await?
-    {
+    let untaxed = tax_free_reasons(session, ledger, draft).await?;
+    if !untaxed.is_empty() {
         let mut all_taxes = draft.tax_ids();
-        all_taxes.insert(tax);
+        all_taxes.extend(untaxed.iter().map(|(_, tax)| tax));
 
         let fresh = session.fresh();
         let mut chart = Chart::fetch(&fresh).await?;
         let of_taxes = chart.rules.positions.of_taxes(&all_taxes);
         position = of_taxes.map(|of_taxes| of_taxes.id).or(position);
 
-        for row in untaxed {
+        for (row, tax) in untaxed {
             let mut account = None;
             if let Some(product) = &row.revenue.product {
                 let rates = [Decimal::ZERO];
@@ -67,20 +65,38 @@ pub(super) async fn apply_settings(
     write(session, draft, position, &commands, what).await
 }
 
-/// The id of the tax of 0 % that is chosen for the order's tax-free lines.
-async fn tax_free_reason(session: &Session<'_>, ledger: &Ledger) -> Result<Option<i64>, Failure> {
+/// The untaxed rows of a draft, each with the id of the tax of 0 % that it would get today.
+async fn tax_free_reasons<'a>(
+    session: &Session<'_>,
+    ledger: &Ledger,
+    draft: &'a OdooDocument,
+) -> Result<Vec<(&'a DocumentRow, i64)>, Failure> {
+    let mut untaxed: Vec<&DocumentRow> = draft.rows.iter().collect();
+    untaxed.retain(|row| row.lacks_tax(session.options));
+
     let order = restated(ledger.order().clone());
     let tax_free_line = order.items.iter().find(|line| {
         let rates: Vec<Option<Decimal>> = line.taxes.iter().map(|tax| tax.rate).collect();
         rates == [Some(Decimal::ZERO)]
     });
-    let Some(line) = tax_free_line else {
-        return Ok(None);
+    let Some(line) = tax_free_line.filter(|_| !untaxed.is_empty()) else {
+        return Ok(Vec::new());
     };
 
-    let catalogue = Catalogue::fetch(&session.api).await?;
-    let taxes = catalogue.resolver(&order, session.options).of_line(line)?;
-    Ok(taxes.first().map(|tax| tax.id))
+    let catalogue = Catalogue::for_order(session, &order).await?;
+    let taxes = LineTaxes::new(&order, &catalogue, session.options);
+    let mut reasons = Vec::new();
+    for row in untaxed {
+        let product = row.revenue.product.as_ref();
+        let own = product.map_or_default(|product| product.default_taxes.as_slice());
+        reasons.extend(
+            taxes
+                .of_product(line, own)?
+                .first()
+                .map(|tax| (row, tax.id)),
+        );
+    }
+    Ok(reasons)
 }
 
 /// Gives our credit note the accounts and the taxes of 0 % that its invoice has.

@@ -1,21 +1,22 @@
 //! The company's sales taxes and price lists.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use connector::Failure;
 use connector::erp::options::Named;
-use connector::erp::tax::{Tax, TaxResolver};
+use connector::erp::tax::Tax;
 use connector::erp::value;
 use connector::outcome::shortened;
-use ledger::tax::{charged_country, named_country};
+use ledger::tax::charged_country;
 use model::json::Json;
-use model::order::Order;
+use model::order::{Address, Order};
 use serde_json::{Value, json};
 
-use super::company;
+use super::fiscal_position::{Place, Position, Positions};
+use super::{company, locale};
 use crate::api::Api;
 use crate::options::Options;
-use crate::record::{decimal, id_list, is_set, linked_name};
+use crate::record::{decimal, id_list, is_set, linked_id, linked_name};
 use crate::session::Session;
 
 /// A price list, which determines the currency of a sale.
@@ -26,89 +27,120 @@ pub(crate) struct Pricelist {
     pub(crate) currency: String,
 }
 
-/// The sales taxes and price lists.
+/// The sales taxes and price lists. All else is known once it has a destination.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Catalogue {
     pub(crate) taxes: Vec<Tax>,
+    /// The records of those taxes, by their id.
+    records: HashMap<i64, Json>,
     pub(crate) pricelists: Vec<Pricelist>,
-    /// The company's country. It's read only for an order whose tax may not be that of its address.
+    /// The company's country.
     pub(crate) home: Option<String>,
+    /// The id of the tax that Odoo gives a new product.
+    pub(crate) standard_tax: Option<i64>,
+    pub(crate) positions: Positions,
+    /// The positions at the place whose tax the shop charges.
+    pub(crate) at_destination: Positions,
+    /// Whether that place is in the company's country.
+    pub(crate) is_at_home: bool,
 }
 
 impl Catalogue {
     pub(crate) async fn fetch(api: &Api) -> Result<Catalogue, Failure> {
-        let taxes = sales_taxes(api, json!(["active", "=", true])).await?;
+        let records = tax_records(api, json!(["active", "=", true])).await?;
         let pricelists = api
             .search("product.pricelist", json!([]), &["name", "currency_id"])
             .await?;
 
         Ok(Catalogue {
-            taxes,
+            taxes: read_taxes(&records),
+            records: records
+                .into_iter()
+                .filter_map(|record| Some((value::id(&record, &["id"])?, record)))
+                .collect(),
             pricelists: pricelists.iter().filter_map(read_pricelist).collect(),
-            home: None,
+            ..Catalogue::default()
         })
     }
 
-    /// The catalogue for the lines of one order. Most orders need no look at the fiscal positions.
+    /// The catalogue for the lines of one order.
     pub(crate) async fn for_order(
         session: &Session<'_>,
         order: &Order,
     ) -> Result<Catalogue, Failure> {
-        let mut catalogue = Catalogue::fetch(&session.api).await?;
-        if named_country(order).is_some() {
-            catalogue.home = company::country(session).await?;
+        if order.items.iter().all(|line| line.taxes.is_empty()) {
+            return Catalogue::fetch(&session.api).await;
         }
 
-        if catalogue.leaves_tax_open(order, session.options) {
-            let country = charged_country(order, catalogue.home.as_deref());
-            catalogue.set_destination(&session.api, country).await?;
+        let home = company::country(session).await?;
+        let Some(country) = charged_country(order, home.as_deref()) else {
+            return Catalogue::at(session, None).await;
+        };
+
+        let mut place = Place::in_country(country);
+        let is_there = |address: &&Address| address.country.as_deref() == Some(country);
+        let shipping = order.shipping_address.as_ref().filter(is_there);
+        if let Some(address) = shipping.or(order.billing_address.as_ref().filter(is_there)) {
+            place.state = locale::state_of(&session.api, address).await?;
+            place.postcode.clone_from(&address.postal_code);
+        }
+        Catalogue::at(session, Some(&place)).await
+    }
+
+    /// The catalogue for orders in the company's own country.
+    pub(crate) async fn at_home(session: &Session<'_>) -> Result<Catalogue, Failure> {
+        let home = company::country(session).await?;
+        Catalogue::at(session, home.as_deref().map(Place::in_country).as_ref()).await
+    }
+
+    /// The catalogue for orders to a place. Without one, only products suggest a domestic tax.
+    async fn at(session: &Session<'_>, place: Option<&Place>) -> Result<Catalogue, Failure> {
+        let company = company::read(session).await?;
+        let home = company.text("country_code");
+        let mut catalogue = Catalogue {
+            home: home.map(str::to_owned),
+            standard_tax: linked_id(&company, "account_sale_tax_id"),
+            positions: Positions::fetch(session).await?,
+            is_at_home: place.is_none_or(|place| Some(place.country.as_str()) == home),
+            ..Catalogue::fetch(&session.api).await?
+        };
+
+        if let Some(place) = place.cloned().or(home.map(Place::in_country)) {
+            catalogue.at_destination = catalogue.positions.at(&session.api, &place).await?;
+        }
+
+        let is_for_all_consumers = |position: &&Position| {
+            let is_for_country = position.country.is_some() && !position.is_local();
+            place.is_some() && is_for_country && position.is_automatic && !position.needs_vat_number
+        };
+        for tax in &mut catalogue.taxes {
+            let mut positions = catalogue.at_destination.iter().filter(is_for_all_consumers);
+            tax.is_for_destination = positions.any(|position| position.taxes.contains(&tax.id));
         }
         Ok(catalogue)
     }
 
-    fn leaves_tax_open(&self, order: &Order, options: &Options) -> bool {
-        let resolver = self.resolver(order, options);
-        let mut lines = order.items.iter();
-        lines.any(|line| matches!(resolver.of_line(line), Err(Failure::Unmapped { .. })))
+    /// The active sales tax with this id.
+    pub(crate) fn tax(&self, id: i64) -> Option<&Tax> {
+        self.taxes.iter().find(|tax| tax.id == id)
     }
 
-    /// Marks the taxes of the fiscal position that Odoo applies to every consumer in a country.
-    pub(crate) async fn set_destination(
-        &mut self,
-        api: &Api,
-        country: Option<&str>,
-    ) -> Result<(), Failure> {
-        let Some(country) = country else {
-            return Ok(());
+    /// The taxes that a fiscal position puts in the place of this one.
+    pub(super) fn replacements(&self, own: &Tax, position: &Position) -> Vec<&Tax> {
+        let replaces = |id: &&i64| {
+            let record = self.records.get(*id);
+            position.replacements.contains(&(**id, own.id))
+                || record.is_some_and(|tax| id_list(tax, "original_tax_ids").contains(&own.id))
         };
-
-        let for_consumers = json!([
-            ["country_id.code", "=", country],
-            ["auto_apply", "=", true],
-            ["vat_required", "=", false],
-            ["state_ids", "=", false],
-            ["zip_from", "=", false]
-        ]);
-        let positions = api.positions_with_taxes(for_consumers, &["id"]).await?;
-
-        for tax in &mut self.taxes {
-            tax.is_for_destination = positions.iter().any(|(_, taxes)| taxes.contains(&tax.id));
-        }
-        Ok(())
+        let ids = position.taxes.iter().filter(replaces);
+        ids.filter_map(|id| self.tax(*id)).collect()
     }
 
-    /// What finds the taxes for the lines of an order.
-    pub(crate) fn resolver<'a>(
-        &'a self,
-        order: &'a Order,
-        options: &'a Options,
-    ) -> TaxResolver<'a> {
-        let resolver = TaxResolver::new(order, &self.taxes, &options.sales.taxes)
-            .charged_in(charged_country(order, self.home.as_deref()));
-        if options.seller_charges_no_tax {
-            return resolver.without_required_reason();
-        }
-        resolver
+    /// Whether one tax is only for goods, and the other only for services.
+    pub(super) fn differ_in_scope(&self, one: &Tax, other: &Tax) -> bool {
+        let scope = |tax: &Tax| self.records.get(&tax.id)?.text("tax_scope");
+        let scopes = scope(one).zip(scope(other));
+        scopes.is_some_and(|(one, other)| one != other)
     }
 
     /// The price list of a currency, if any. Fails if the choice is ambiguous.
@@ -165,31 +197,37 @@ impl Catalogue {
 
 /// The sales taxes, with those that staff have archived since an invoice has used them.
 pub(crate) async fn taxes_with_archived(api: &Api) -> Result<Vec<Tax>, Failure> {
-    sales_taxes(api, json!(["active", "in", [true, false]])).await
+    let records = tax_records(api, json!(["active", "in", [true, false]])).await?;
+    Ok(read_taxes(&records))
 }
 
-async fn sales_taxes(api: &Api, condition: Value) -> Result<Vec<Tax>, Failure> {
+async fn tax_records(api: &Api, condition: Value) -> Result<Vec<Json>, Failure> {
     // A tax of the type `none` can be used only as a part of a group.
     let domain = json!([
         ["type_tax_use", "in", ["sale", "none"]],
         ["amount_type", "in", ["percent", "group"]],
         condition
     ]);
-    let fields = [
+    let mut fields = vec![
         "name",
         "amount",
         "amount_type",
         "children_tax_ids",
         "price_include",
+        "tax_scope",
         "type_tax_use",
     ];
-    let rows = api.search("account.tax", domain, &fields).await?;
+    if api.links_taxes().await? {
+        fields.push("original_tax_ids");
+    }
+    api.search("account.tax", domain, &fields).await
+}
 
-    Ok(rows
-        .iter()
+fn read_taxes(rows: &[Json]) -> Vec<Tax> {
+    rows.iter()
         .filter(|row| row.text("type_tax_use") != Some("none"))
-        .filter_map(|row| read_single_tax(row).or_else(|| read_group(row, &rows)))
-        .collect())
+        .filter_map(|row| read_single_tax(row).or_else(|| read_group(row, rows)))
+        .collect()
 }
 
 /// A group is left out if it has a part that is no percentage.

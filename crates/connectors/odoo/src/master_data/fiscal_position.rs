@@ -13,17 +13,21 @@ use connector::erp::tax::{self, Tax};
 use connector::erp::value;
 use connector::outcome::shortened;
 use ledger::tax::country;
+use model::json::Json;
 use model::order::Order;
 use serde_json::json;
 
 use super::catalogue::Catalogue;
-use super::company;
-use crate::record::{ids, is_set, linked_id};
+use super::line_taxes::LineTaxes;
+use super::{company, products};
+use crate::api::Api;
+use crate::record::{id_list, ids, is_set, linked_id};
 use crate::session::Session;
 
 pub(crate) const FISCAL_POSITION: &str = "account.fiscal.position";
 
 /// A fiscal position.
+#[derive(Clone, Debug, Default)]
 #[expect(
     clippy::struct_excessive_bools,
     reason = "independent facts, not states of one thing"
@@ -32,9 +36,15 @@ pub(crate) struct Position {
     pub(crate) id: i64,
     pub(crate) name: String,
     pub(crate) taxes: Vec<i64>,
+    /// The ids of its taxes, each with one that it replaces. Since Odoo 19 the taxes say that.
+    pub(super) replacements: Vec<(i64, i64)>,
     /// The id of its country, if it's for a single one.
     pub(crate) country: Option<i64>,
-    /// Whether that is the company's own country.
+    has_country_group: bool,
+    has_states: bool,
+    /// The first and the last of the postcodes that it's limited to.
+    postcodes: Option<(String, String)>,
+    /// Whether its country is the company's own.
     is_of_home: bool,
     /// Whether it's the one that Odoo takes for the company's own, as it does since version 19. It
     /// can be for a group of countries, as in the Netherlands, or one of several for the country.
@@ -46,7 +56,47 @@ pub(crate) struct Position {
     pub(crate) needs_vat_number: bool,
 }
 
-/// All fiscal positions of the company.
+impl Position {
+    /// Whether it's only for a part of a country.
+    pub(crate) fn is_local(&self) -> bool {
+        self.has_states || self.postcodes.is_some()
+    }
+
+    fn has_criteria(&self) -> bool {
+        self.country.is_some() || self.has_country_group || self.is_local() || self.needs_vat_number
+    }
+}
+
+/// An address, as far as it decides about the fiscal position.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Place {
+    /// The code of its country.
+    pub(crate) country: String,
+    /// The id of its state.
+    pub(crate) state: Option<i64>,
+    pub(crate) postcode: Option<String>,
+}
+
+impl Place {
+    pub(crate) fn in_country(country: &str) -> Place {
+        Place {
+            country: country.to_owned(),
+            ..Place::default()
+        }
+    }
+
+    /// Reads a contact that has the fields `country_code`, `state_id` and `zip`.
+    pub(crate) fn of_contact(contact: &Json) -> Option<Place> {
+        Some(Place {
+            country: contact.text("country_code")?.to_owned(),
+            state: linked_id(contact, "state_id"),
+            postcode: contact.text("zip").map(str::to_owned),
+        })
+    }
+}
+
+/// Fiscal positions of the company, in the order in which Odoo tries them.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Positions(Vec<Position>);
 
 impl Positions {
@@ -61,19 +111,37 @@ impl Positions {
             of_home = ids(&api.search(FISCAL_POSITION, domain, &["id"]).await?);
         }
 
-        let fields = ["name", "country_id", "auto_apply", "vat_required"];
-        let found = api.positions_with_taxes(json!([]), &fields).await?;
-        let positions = found.into_iter().filter_map(|(record, taxes)| {
+        let fields = [
+            "name",
+            "country_id",
+            "country_group_id",
+            "state_ids",
+            "zip_from",
+            "zip_to",
+            "auto_apply",
+            "vat_required",
+        ];
+        let found = api.positions_with_taxes(&fields).await?;
+        let positions = found.into_iter().filter_map(|(record, pairs)| {
             let id = value::id(&record, &["id"])?;
+            let taxes: Vec<i64> = pairs.iter().map(|(tax, _)| *tax).collect();
             let is_of_home = of_home.contains(&id);
             let is_automatic = is_set(&record, "auto_apply");
             let has_standard_tax = standard_tax.is_some_and(|tax| taxes.contains(&tax));
+            let postcode = |field| record.text(field).map(str::to_owned);
 
             Some(Position {
                 id,
                 name: shortened(record.text("name").unwrap_or_default()),
                 taxes,
+                replacements: pairs
+                    .into_iter()
+                    .filter_map(|(tax, replaced)| Some((tax, replaced?)))
+                    .collect(),
                 country: linked_id(&record, "country_id"),
+                has_country_group: linked_id(&record, "country_group_id").is_some(),
+                has_states: !id_list(&record, "state_ids").is_empty(),
+                postcodes: postcode("zip_from").zip(postcode("zip_to")),
                 is_of_home,
                 is_of_company: is_set(&record, "is_domestic"),
                 is_domestic: has_standard_tax || (is_of_home && is_automatic),
@@ -82,6 +150,66 @@ impl Positions {
             })
         });
         Ok(Positions(positions.collect()))
+    }
+
+    /// Those whose criteria a place meets, apart from the VAT number.
+    pub(crate) async fn at(&self, api: &Api, place: &Place) -> Result<Positions, Failure> {
+        let state = Vec::from_iter(place.state);
+        let mut of_group = vec![json!(["country_ids.code", "=", place.country])];
+        if place.state.is_some() && api.links_taxes().await? {
+            of_group.push(json!(["exclude_state_ids", "not in", state]));
+        }
+
+        let domain = json!([
+            "|",
+            ["country_id", "=", false],
+            ["country_id.code", "=", place.country],
+            "|",
+            ["country_group_id", "=", false],
+            ["country_group_id", "any", of_group],
+            "|",
+            ["state_ids", "=", false],
+            ["state_ids", "in", state],
+        ]);
+        let matching = ids(&api.search(FISCAL_POSITION, domain, &["id"]).await?);
+
+        // Odoo compares postcodes as text.
+        let has_postcode = |(first, last): &(String, String)| {
+            let postcode = place.postcode.as_ref();
+            postcode.is_some_and(|postcode| (first..=last).contains(&postcode))
+        };
+        let covering = self.iter().filter(|position| {
+            matching.contains(&position.id) && position.postcodes.as_ref().is_none_or(has_postcode)
+        });
+        Ok(Positions(covering.cloned().collect()))
+    }
+
+    /// Of the positions [at](Positions::at) a place, the one that Odoo applies by itself.
+    pub(crate) fn automatic(&self, has_vat_number: bool) -> Option<&Position> {
+        self.iter().find(|position| {
+            position.is_automatic && (has_vat_number || !position.needs_vat_number)
+        })
+    }
+
+    /// Of the positions [at](Positions::at) a place, those that can be meant for it. One without
+    /// criteria, such as that for exports, is meant only for what no other is applied to.
+    pub(crate) fn meant(&self, has_vat_number: bool) -> impl Iterator<Item = &Position> {
+        let is_taken = self
+            .automatic(has_vat_number)
+            .is_some_and(Position::has_criteria);
+        self.iter()
+            .filter(move |position| position.has_criteria() || !is_taken)
+    }
+
+    /// Whether a tax belongs to no position, as the domestic ones do before Odoo 19.
+    pub(crate) fn lack(&self, tax: i64) -> bool {
+        !self.iter().any(|position| position.taxes.contains(&tax))
+    }
+
+    /// Whether ordinary sales in the company's own country can have a tax.
+    pub(crate) fn is_domestic(&self, tax: i64) -> bool {
+        let mut domestic = self.iter().filter(|position| position.is_domestic);
+        self.lack(tax) || domestic.any(|position| position.taxes.contains(&tax))
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Position> {
@@ -102,6 +230,9 @@ impl Positions {
         let mut found = self.with_taxes(taxes);
         if let Some(own) = found.iter().find(|position| position.is_of_company) {
             return Some(own);
+        }
+        if found.iter().any(|position| !position.is_local()) {
+            found.retain(|position| !position.is_local());
         }
         if found.len() > 1 {
             found.retain(|position| position.is_of_home);
@@ -133,35 +264,47 @@ fn only<'a>(positions: &[&'a Position]) -> Option<&'a Position> {
     }
 }
 
-/// The position that fits the taxes of an order. `None` leaves the choice to Odoo. If Odoo then has
-/// several to choose from, the invoice stays a draft.
+/// Like [`of_lines`], and reads the master data.
 pub(crate) async fn of_order(session: &Session<'_>, order: &Order) -> Result<Option<i64>, Failure> {
     let catalogue = Catalogue::for_order(session, order).await?;
+    let products = products::of_order(session, order).await?;
+
+    let taxes = LineTaxes::new(order, &catalogue, session.options).with_products(&products);
+    Ok(of_lines(order, &catalogue, &taxes))
+}
+
+/// The position that fits the taxes of an order. `None` leaves the choice to Odoo. If Odoo then has
+/// several to choose from, the invoice stays a draft.
+pub(crate) fn of_lines(order: &Order, catalogue: &Catalogue, taxes: &LineTaxes<'_>) -> Option<i64> {
+    let positions = &catalogue.positions;
 
     // A line whose tax cannot be found is reported when that line is mapped.
-    let taxes: Vec<&Tax> = {
-        let resolver = catalogue.resolver(order, session.options);
-        let of_lines = order.items.iter().map(|line| resolver.of_line(line));
-        of_lines.flat_map(Result::unwrap_or_default).collect()
-    };
-    if taxes.is_empty() {
-        return Ok(None);
+    let of_lines = order.items.iter().map(|line| taxes.of_line(line));
+    let mut taxes: Vec<&Tax> = of_lines.flat_map(Result::unwrap_or_default).collect();
+
+    // A product that is exempt everywhere keeps its domestic tax in any position.
+    let is_exempt = |tax: &&Tax| tax.rate.is_zero() && positions.is_domestic(tax.id);
+    if !taxes.iter().all(is_exempt) {
+        taxes.retain(|tax| !is_exempt(tax));
     }
 
-    let positions = Positions::fetch(session).await?;
     let tax_ids: BTreeSet<i64> = taxes.iter().map(|tax| tax.id).collect();
     let charges_tax = taxes.iter().any(|tax| !tax.rate.is_zero());
-    if !positions.with_taxes(&tax_ids).is_empty() || !charges_tax {
-        return Ok(positions.of_taxes(&tax_ids).map(|position| position.id));
+    if !charges_tax {
+        let mut at_destination = catalogue.at_destination.with_taxes(&tax_ids).into_iter();
+        let local = at_destination.find(|position| position.is_local());
+        return Some(local.or_else(|| positions.of_taxes(&tax_ids))?.id);
+    }
+    if !positions.with_taxes(&tax_ids).is_empty() {
+        return positions.of_taxes(&tax_ids).map(|position| position.id);
     }
 
     // Before Odoo 19, the domestic taxes belong to no position. At home Odoo finds the domestic
     // position by itself.
-    let home = company::country(session).await?;
-    if country(order).is_none() || country(order) == home.as_deref() {
-        return Ok(None);
+    if country(order).is_none() || country(order) == catalogue.home.as_deref() {
+        return None;
     }
-    Ok(positions.for_home().map(|position| position.id))
+    positions.for_home().map(|position| position.id)
 }
 
 /// Names the chosen taxes of tax-free orders that lead to no fiscal position.
@@ -202,14 +345,10 @@ mod tests {
         ] {
             let position = |(id, (is_of_home, is_of_company))| Position {
                 id,
-                name: String::new(),
                 taxes: vec![20],
-                country: None,
                 is_of_home,
                 is_of_company,
-                is_domestic: true,
-                is_automatic: true,
-                needs_vat_number: false,
+                ..Position::default()
             };
             let positions = Positions((0..).zip(flags).map(position).collect());
 

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::catalogue::Catalogue;
 use crate::api::{Api, records};
-use crate::record::{PRODUCT, linked_id, linked_name};
+use crate::record::{PRODUCT, id_list, linked_id, linked_name};
 use crate::session::Session;
 
 /// Products by their code. Codes are not unique in Odoo.
@@ -26,6 +26,8 @@ pub(crate) struct Product {
     /// The unit in which the product is sold.
     pub(crate) unit_id: i64,
     pub(crate) unit_name: String,
+    /// The ids of its sales taxes.
+    pub(crate) taxes: Vec<i64>,
 }
 
 impl Product {
@@ -40,6 +42,7 @@ impl Product {
             name: name.unwrap_or_default().to_owned(),
             unit_id,
             unit_name: unit_name.to_owned(),
+            taxes: id_list(record, "taxes_id"),
         }
     }
 }
@@ -55,7 +58,7 @@ pub(crate) async fn of_order(session: &Session<'_>, order: &Order) -> Result<Pro
     codes.extend(options.bundle_sku.as_deref());
 
     let domain = json!([["default_code", "in", codes]]);
-    let fields = ["default_code", "display_name", "uom_id"];
+    let fields = ["default_code", "display_name", "taxes_id", "uom_id"];
     let rows = session.api.search(PRODUCT, domain, &fields).await?;
 
     let mut products = Products::new();

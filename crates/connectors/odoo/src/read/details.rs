@@ -44,6 +44,7 @@ pub(super) fn of(document: &OdooDocument, options: &Options) -> DocumentDetails 
             .collect(),
         has_cash_rounding: document.has_cash_rounding,
         exempt: document.findings.exempt.clone(),
+        unfit_exemption: document.findings.unfit_exemption.clone(),
         has_unclear_position: document.findings.has_unclear_position,
         lacks_exchange_rate: document.findings.lacks_exchange_rate,
         failed_address: None,

@@ -20,6 +20,7 @@ use super::external_ids::ExternalIds;
 use super::head::{self, SaleHead, erp_id};
 use super::{details, mails, taxes};
 use crate::external_id::ExternalId;
+use crate::master_data::fiscal_position::Place;
 use crate::options::Options;
 use crate::record::{Price, booking_day, figure, ids, is_set, linked_id, number_of, state};
 use crate::revenue::{Account, Remedy, Revenue, RevenueProduct, tax_fields};
@@ -51,6 +52,8 @@ pub(crate) struct OdooDocument {
     pub(crate) fiscal_position: Option<i64>,
     /// The country in which the company pays its taxes.
     pub(crate) seller_country: Option<String>,
+    /// Its delivery address.
+    pub(crate) destination: Option<Place>,
     pub(crate) has_cash_rounding: bool,
     /// Its currency, if that is a foreign one which it converts at 1:1.
     pub(crate) currency_at_par: Option<i64>,
@@ -203,6 +206,7 @@ pub(super) fn fields() -> Value {
         "name": {}, "ref": {}, "move_type": {}, "state": {}, "payment_state": {},
         "posted_before": {}, "invoice_date": {}, "amount_total": {}, "invoice_origin": {},
         "partner_id": {"fields": {"name": {}}},
+        "partner_shipping_id": {"fields": {"country_code": {}, "state_id": {}, "zip": {}}},
         "commercial_partner_id": {"fields": {"name": {}, "is_company": {}, "vat": {}}},
         "fiscal_position_id": {}, "country_code": {}, "invoice_cash_rounding_id": {},
         "date": {}, "currency_id": {}, "company_currency_id": {}, "amount_total_signed": {},
@@ -341,6 +345,9 @@ impl DocumentRecords {
             addressee: details::addressee(record),
             fiscal_position: linked_id(record, "fiscal_position_id"),
             seller_country: record.text("country_code").map(str::to_owned),
+            destination: record
+                .get("partner_shipping_id")
+                .and_then(Place::of_contact),
             has_cash_rounding: linked_id(record, "invoice_cash_rounding_id").is_some(),
             currency_at_par: currency_at_par(record),
             findings: self

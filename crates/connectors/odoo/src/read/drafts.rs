@@ -18,6 +18,7 @@ use crate::session::Session;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DraftFindings {
     pub(super) exempt: Option<ExemptSupply>,
+    pub(super) unfit_exemption: Option<String>,
     pub(super) has_unclear_position: bool,
     pub(super) lacks_exchange_rate: bool,
 }
@@ -41,8 +42,18 @@ pub(super) async fn check(
     let mut rules = AccountRules::fetch(session).await?;
     let mut suspects = Vec::new();
     for draft in drafts {
+        let mut at_destination = None;
+        if let Some(place) = &draft.destination
+            && !session.options.seller_charges_no_tax
+            && exempt_rows(draft).next().is_some()
+        {
+            at_destination = Some(rules.positions.at(&session.api, place).await?);
+        }
+        let at_destination = at_destination.as_ref();
+
         let findings = DraftFindings {
-            exempt: exempt_supply(draft, &rules.positions, session.options),
+            exempt: exempt_supply(draft, &rules.positions, at_destination, session.options),
+            unfit_exemption: at_destination.and_then(|there| unfit_exemption(draft, &rules, there)),
             has_unclear_position: has_unclear_position(draft, &rules.positions),
             lacks_exchange_rate: match draft.currency_at_par {
                 Some(currency) => exchange_rate::is_missing(session, currency).await?,
@@ -125,10 +136,49 @@ fn has_unclear_position(draft: &OdooDocument, positions: &Positions) -> bool {
     is_taxed && positions.with_taxes(&taxes).len() > 1 && positions.of_taxes(&taxes).is_none()
 }
 
+/// The rows whose tax is one of 0 %.
+fn exempt_rows(draft: &OdooDocument) -> impl Iterator<Item = &DocumentRow> {
+    draft.rows.iter().filter(|row| {
+        let has_tax = !row.price.taxes.is_empty();
+        has_tax && row.is_revenue() && row.revenue.charged_rates() == Some(Vec::new())
+    })
+}
+
+/// The name of a tax of 0 % whose fiscal positions are all for other places than the draft's.
+///
+/// A domestic one also fits if it's a product's own, or if Odoo has none for that place.
+fn unfit_exemption(
+    draft: &OdooDocument,
+    rules: &AccountRules<'_>,
+    at_destination: &Positions,
+) -> Option<String> {
+    let customer = draft.addressee.as_ref();
+    let has_vat_number = customer.is_some_and(|customer| customer.vat_number.is_some());
+    let automatic = at_destination.automatic(has_vat_number);
+    let has_exemption_there = automatic.is_some_and(|position| rules.has_exemption(position));
+
+    let is_own = |tax: i64| {
+        let products = draft.rows.iter().map(|row| &row.revenue.product);
+        products
+            .flatten()
+            .any(|one| one.default_taxes.contains(&tax))
+    };
+    let fits = |&tax: &i64| {
+        let mut meant = at_destination.meant(has_vat_number);
+        rules.positions.lack(tax)
+            || meant.any(|position| position.taxes.contains(&tax))
+            || (rules.positions.is_domestic(tax) && (is_own(tax) || !has_exemption_there))
+    };
+
+    let row = exempt_rows(draft).find(|row| !row.price.taxes.iter().all(fits))?;
+    Some(row.revenue.tax_names.join(", "))
+}
+
 /// What a seller in the EU needs to know of a draft that claims an intra-EU supply or an export.
 fn exempt_supply(
     draft: &OdooDocument,
     positions: &Positions,
+    at_destination: Option<&Positions>,
     options: &Options,
 ) -> Option<ExemptSupply> {
     let home = draft.seller_country.as_deref()?;
@@ -136,10 +186,13 @@ fn exempt_supply(
         return None;
     }
 
-    let rows: Vec<&DocumentRow> = draft
-        .rows
-        .iter()
-        .filter(|row| row.is_revenue() && row.revenue.charged_rates() == Some(Vec::new()))
+    // A territory outside its country's VAT area has a position of its own.
+    let is_for_territory = |row: &DocumentRow| {
+        let with_tax = at_destination.map_or_default(|there| there.with_taxes(&taxes_of(row)));
+        with_tax.iter().any(|position| position.is_local())
+    };
+    let rows: Vec<&DocumentRow> = exempt_rows(draft)
+        .filter(|row| !is_for_territory(row))
         .filter(|row| is_for_supply_abroad(&taxes_of(row), home, positions, options))
         .collect();
     if rows.is_empty() {

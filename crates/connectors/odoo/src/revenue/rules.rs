@@ -18,7 +18,7 @@ use rust_decimal::Decimal;
 use serde_json::json;
 
 use super::Account;
-use crate::master_data::fiscal_position::Positions;
+use crate::master_data::fiscal_position::{Position, Positions};
 use crate::master_data::{catalogue, company};
 use crate::record::{PRODUCT, linked_id};
 use crate::session::Session;
@@ -58,6 +58,12 @@ impl<'a> AccountRules<'a> {
         });
         let replacement = pair.and_then(|pair| linked_id(pair, "account_dest_id"));
         replacement.unwrap_or(account)
+    }
+
+    /// Whether a fiscal position has a tax of 0 %.
+    pub(crate) fn has_exemption(&self, position: &Position) -> bool {
+        let exemptions = self.taxes_at(Decimal::ZERO);
+        position.taxes.iter().any(|tax| exemptions.contains(tax))
     }
 
     /// The rate that is misplaced on an account, of revenue with these rates and taxes.

@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use connector::Failure;
-use connector::erp::tax;
 use rust_decimal::Decimal;
 use serde_json::json;
 
@@ -38,6 +37,7 @@ pub(crate) async fn advice(session: &Session<'_>) -> Result<Vec<String>, Failure
 
     // What puts revenue on a wrong account, or holds an invoice back.
     advice.extend(taxes::for_tax_free_orders(session).await?);
+    advice.extend(taxes::exceptions_to_choices(session).await?);
     advice.extend(revenue_accounts::advice(session).await?);
     advice.extend(fiscal_position::advice(session).await?);
     advice.extend(bookkeeping::delays(session).await?);
@@ -86,25 +86,16 @@ async fn on_companies(session: &Session<'_>) -> Result<Option<String>, Failure> 
 /// have in the company's own country.
 async fn open_choices(session: &Session<'_>) -> Result<Vec<String>, Failure> {
     let options = session.options;
-    let mut catalogue = Catalogue::fetch(&session.api).await?;
+    let catalogue = Catalogue::at_home(session).await?;
 
     let mut choices = catalogue.pricelist_choices(options);
     if options.seller_charges_no_tax {
         return Ok(choices);
     }
 
-    let company = company::read(session).await?;
-    let home = company.text("country_code");
-    catalogue.set_destination(&session.api, home).await?;
-
-    let all = &catalogue.taxes;
-    let rates: BTreeSet<Decimal> = all.iter().map(|tax| tax.rate).collect();
+    let rates: BTreeSet<Decimal> = catalogue.taxes.iter().map(|tax| tax.rate).collect();
     for rate in rates {
-        if tax::open_choice(all, &options.sales.taxes, rate, home).is_some()
-            && !taxes::of_products(session, all, rate).await?.is_empty()
-        {
-            choices.extend(taxes::open_choice(session, all, rate).await?);
-        }
+        choices.extend(taxes::open_choice(session, &catalogue, rate).await?);
     }
     Ok(choices)
 }

@@ -14,7 +14,7 @@ const REQUIRED: Fields = &[
     ("account.account", "account_type code tax_ids"),
     (
         "account.fiscal.position",
-        "auto_apply country_id name state_ids tax_ids vat_required zip_from",
+        "auto_apply country_group_id country_id name state_ids tax_ids vat_required zip_from zip_to",
     ),
     (
         "account.fiscal.position.account",
@@ -26,8 +26,8 @@ const REQUIRED: Fields = &[
         "amount_residual amount_total amount_total_signed amount_untaxed commercial_partner_id \
          company_currency_id country_code currency_id date \
          fiscal_position_id invoice_cash_rounding_id invoice_date invoice_line_ids invoice_origin \
-         invoice_payment_term_id journal_id line_ids move_type name narration partner_id payment_state \
-         posted_before ref reversed_entry_id sale_order_count sequence_number state \
+         invoice_payment_term_id journal_id line_ids move_type name narration partner_id \
+         partner_shipping_id payment_state posted_before ref reversed_entry_id sale_order_count sequence_number state \
          tax_cash_basis_origin_move_id",
     ),
     (
@@ -64,6 +64,7 @@ const REQUIRED: Fields = &[
         "account_sale_tax_id country_code currency_id name tax_calculation_rounding_method",
     ),
     ("res.country", "code"),
+    ("res.country.group", "country_ids"),
     ("res.country.state", "code country_id name"),
     ("res.currency", "decimal_places rate rate_ids"),
     ("res.lang", "code"),

@@ -10,17 +10,15 @@ use super::{bookkeeping, taxes};
 use crate::master_data::catalogue::Catalogue;
 use crate::master_data::company;
 use crate::options::Options;
-use crate::record::{PRODUCT, ids, linked_id, linked_name};
+use crate::record::{PRODUCT, ids, linked_name};
 use crate::session::Session;
 
 /// Fails with a numbered list of all problems.
 pub(super) async fn check(session: &Session<'_>) -> Result<(), Failure> {
     let company = company::read(session).await?;
-    let home = company.text("country_code");
-    let mut catalogue = Catalogue::fetch(&session.api).await?;
-    catalogue.set_destination(&session.api, home).await?;
+    let catalogue = Catalogue::at_home(session).await?;
 
-    let mut problems = of_taxes(session, &catalogue, &company).await?;
+    let mut problems = of_taxes(session, &catalogue).await?;
     problems.extend(of_pricelists(session.options, &catalogue, &company));
     problems.extend(of_products(session).await?);
     problems.extend(of_journals(session).await?);
@@ -40,22 +38,14 @@ pub(super) async fn check(session: &Session<'_>) -> Result<(), Failure> {
     )))
 }
 
-async fn of_taxes(
-    session: &Session<'_>,
-    catalogue: &Catalogue,
-    company: &Json,
-) -> Result<Vec<String>, Failure> {
+async fn of_taxes(session: &Session<'_>, catalogue: &Catalogue) -> Result<Vec<String>, Failure> {
     let options = session.options;
     let mut problems = tax::problems(&catalogue.taxes, &options.sales.taxes, None, None);
 
-    let standard_tax = catalogue
-        .taxes
-        .iter()
-        .find(|tax| Some(tax.id) == linked_id(company, "account_sale_tax_id"));
-    if let Some(tax) = standard_tax
+    if let Some(tax) = catalogue.standard_tax.and_then(|id| catalogue.tax(id))
         && !tax.is_group()
         && !options.seller_charges_no_tax
-        && let Some(choice) = taxes::open_choice(session, &catalogue.taxes, tax.rate).await?
+        && let Some(choice) = taxes::open_choice(session, catalogue, tax.rate).await?
         && !problems.contains(&choice)
     {
         problems.push(choice);

@@ -271,18 +271,20 @@ fn warning(subject: &Subject, misplaced: Misplaced) -> String {
     let rates: Vec<String> = misplaced.rates.iter().map(ToString::to_string).collect();
     let rates = rates.join(" and ");
     let products = Vec::from_iter(misplaced.products).join(", ");
-    let remedies: Vec<String> = misplaced.remedies.iter().map(ToString::to_string).collect();
-    let remedies = remedies.join("; also ");
 
+    // The other remedies follow in later checks, if the answer is no.
+    let remedy = misplaced
+        .remedies
+        .first()
+        .map_or_default(ToString::to_string);
     match subject {
         Subject::Remedy(_) => format!(
             "warning: revenue at {rates} % would be booked to the account for a different tax: \
-             {products}; {remedies}"
+             {products}; {remedy}"
         ),
         Subject::Account { id, name } => format!(
-            "warning: revenue at {rates} % would be booked to an account that seems to be for a \
-             different tax: {products}; if '{name}' takes every tax, run 'erp change' with \
-             --accept-revenue-account account:{id}; otherwise {remedies}"
+            "warning: is '{name}' meant for revenue at {rates} %? If it takes every tax, run 'erp \
+             change' with --accept-revenue-account account:{id}; otherwise {remedy}"
         ),
     }
 }

@@ -1,58 +1,112 @@
 //! Suggests the `--tax` options, from the taxes that Odoo's products and fiscal positions have.
 
 use connector::Failure;
-use connector::erp::tax::{self, Tax, tax_free_choice_for};
+use connector::erp::tax::{self, SingleRate, Tax, tax_free_choice_for};
 use connector::erp::value;
+use connector::outcome::shortened;
 use ledger::tax::is_in_eu;
 use model::json::Json;
 use rust_decimal::Decimal;
 use serde_json::json;
 
-use crate::master_data::company;
+use crate::api::records;
+use crate::master_data::catalogue::Catalogue;
 use crate::master_data::fiscal_position::{FISCAL_POSITION, Positions};
+use crate::master_data::{company, line_taxes};
 use crate::record::{PRODUCT, id_list, linked_id};
 use crate::session::Session;
 
 const TAX: &str = "account.tax";
 
-/// What an operator has to choose before an order in the company's country can have this rate.
+/// The most products that one line of advice names.
+const MAX_PRODUCTS: usize = 3;
+
+/// What an operator has to choose before all products with a tax of this rate can be sold in the
+/// company's country. `catalogue` is that [at home](Catalogue::at_home).
 pub(super) async fn open_choice(
     session: &Session<'_>,
-    taxes: &[Tax],
+    catalogue: &Catalogue,
     rate: Decimal,
 ) -> Result<Option<String>, Failure> {
-    let chosen = &session.options.sales.taxes;
-    let home = company::country(session).await?;
-    let Some(choice) = tax::open_choice(taxes, chosen, rate, home.as_deref()) else {
+    let (taxes, chosen) = (&catalogue.taxes, &session.options.sales.taxes);
+    let Some(choice) = tax::open_choice(taxes, chosen, rate, catalogue.home.as_deref()) else {
         return Ok(None);
     };
-    let is_chosen_wrongly = tax::problems(taxes, chosen, None, None).contains(&choice);
+    if tax::problems(taxes, chosen, None, None).contains(&choice) {
+        return Ok(Some(choice));
+    }
 
-    let scope = home.map_or_default(|home| format!("{home}:"));
-    Ok(Some(match of_products(session, taxes, rate).await?[..] {
-        [only] if !is_chosen_wrongly => format!(
+    let mut undecided = Vec::new();
+    for tax in taxes.iter().filter(|tax| tax.rate == rate) {
+        if !keeps_own(catalogue, tax, None) && !products_with(session, tax).await?.is_empty() {
+            undecided.push(tax);
+        }
+    }
+
+    let scope = catalogue
+        .home
+        .as_ref()
+        .map_or_default(|home| format!("{home}:"));
+    Ok(match undecided[..] {
+        [] => None,
+        [only] => Some(format!(
             "the ERP has several taxes of {rate} %, and your products have '{}'; to use it, run \
              'erp change' with --tax {scope}{rate}={}",
             only.name, only.id
-        ),
-        _ => choice,
-    }))
+        )),
+        _ => Some(choice),
+    })
 }
 
-/// The taxes of this rate that products have.
-pub(super) async fn of_products<'a>(
-    session: &Session<'_>,
-    taxes: &'a [Tax],
-    rate: Decimal,
-) -> Result<Vec<&'a Tax>, Failure> {
-    let mut used = Vec::new();
-    for tax in taxes.iter().filter(|tax| tax.rate == rate) {
-        let domain = json!([["taxes_id", "in", [tax.id]]]);
-        if session.api.first(PRODUCT, domain, &["id"]).await?.is_some() {
-            used.push(tax);
+/// Lists the products that get their own tax, although another is chosen for its rate.
+pub(super) async fn exceptions_to_choices(session: &Session<'_>) -> Result<Vec<String>, Failure> {
+    let catalogue = Catalogue::at_home(session).await?;
+
+    let mut advice = Vec::new();
+    for (key, chosen) in tax::chosen_by_rate(&catalogue.taxes, &session.options.sales.taxes) {
+        for own in &catalogue.taxes {
+            if own == chosen || own.rate != chosen.rate || !keeps_own(&catalogue, own, Some(chosen))
+            {
+                continue;
+            }
+
+            let products = products_with(session, own).await?;
+            if !products.is_empty() {
+                advice.push(format!(
+                    "products with the tax '{}', such as {}, keep it instead of '{}' from --tax {key}",
+                    own.name,
+                    products.join(", "),
+                    chosen.name
+                ));
+            }
         }
     }
-    Ok(used)
+    Ok(advice)
+}
+
+/// Whether a product with this tax gets it for a line at its rate.
+fn keeps_own(catalogue: &Catalogue, own: &Tax, chosen: Option<&Tax>) -> bool {
+    let wanted = SingleRate {
+        rate: own.rate,
+        chosen,
+        is_intra_eu: false,
+    };
+    let has_price_mode = chosen.is_none_or(|chosen| chosen.included == own.included);
+    has_price_mode && line_taxes::mapped(catalogue, own.id, wanted, true) == [own]
+}
+
+/// The first products that have a tax, by their code or else their name.
+async fn products_with(session: &Session<'_>, tax: &Tax) -> Result<Vec<String>, Failure> {
+    let domain = json!([["taxes_id", "in", [tax.id]]]);
+    let query =
+        json!({"domain": domain, "fields": ["default_code", "name"], "limit": MAX_PRODUCTS});
+    let reply = session.api.call_read_only(PRODUCT, "search_read", &query);
+
+    let label = |product: &Json| {
+        let label = product.text("default_code").or(product.text("name"));
+        shortened(label.unwrap_or_default())
+    };
+    Ok(records(reply.await?, PRODUCT)?.iter().map(label).collect())
 }
 
 /// Suggests the taxes of 0 % that replace the standard tax for businesses in the EU and for exports,

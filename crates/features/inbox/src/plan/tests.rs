@@ -719,6 +719,8 @@ fn only_a_new_refund_is_sent_with_its_tax() {
             rate: Some(25.into()),
             amount: Some(5.into()),
             category: None,
+            rate_id: None,
+            label: None,
         }];
     };
     let fetched = ShopRefund {

@@ -1,0 +1,167 @@
+//! Taxes that their rate doesn't identify. New York State charges 4 %, and so do Albany County and
+//! Onondaga County. Each is told by the shop's id of its rate, and gets a tax of its own: the one
+//! that is chosen for that id, or else the one that is named like the shop's label.
+
+use ledger::tax::is_in_eu;
+use model::order::OrderLine;
+use rust_decimal::Decimal;
+
+use super::{Tax, TaxResolver, applicable, configured, is_named, with_rates};
+use crate::Failure;
+use crate::erp::mapping::Source;
+use crate::erp::options::Named;
+use crate::outcome::FailureKind;
+
+/// One of the taxes that a line is charged.
+struct Part<'a> {
+    rate: Decimal,
+    /// `None` unless the tax is regional.
+    id: Option<&'a str>,
+    label: &'a str,
+}
+
+impl<'a> TaxResolver<'a> {
+    /// Whether a line has the tax of a region.
+    pub(super) fn is_regional(&self, line: &OrderLine) -> bool {
+        self.parts(line).iter().any(|part| part.id.is_some())
+    }
+
+    /// One tax for each part of a line. `None` if the rates alone leave no doubt.
+    pub(super) fn of_regional(&self, line: &OrderLine) -> Result<Option<Vec<&'a Tax>>, Failure> {
+        let mut parts = self.parts(line);
+        if !parts.iter().any(|part| self.needs_id(part, &parts)) {
+            return Ok(None);
+        }
+
+        // If two parts would get one tax, the question is about the one that has an id.
+        parts.sort_by_key(|part| part.id.is_some());
+        let mut taxes: Vec<&Tax> = Vec::new();
+        for part in &parts {
+            let found = if self.needs_id(part, &parts) {
+                Some(self.of_id(part)?)
+            } else {
+                self.of_one_rate((part.rate, None))?
+            };
+
+            if found.is_some_and(|tax| taxes.contains(&tax)) {
+                return Err(self.ask(part, &taxes));
+            }
+            taxes.extend(found);
+        }
+        Ok(Some(taxes))
+    }
+
+    /// The VAT of the EU is national, although a shop may list it once for each province. An id
+    /// counts there only if it has a choice.
+    fn parts<'l>(&self, line: &'l OrderLine) -> Vec<Part<'l>> {
+        let is_national = self.country.is_some_and(is_in_eu);
+
+        let parts = line.taxes.iter().filter_map(|tax| {
+            let mut part = Part {
+                rate: tax.rate.filter(|rate| !rate.is_zero())?.normalize(),
+                id: tax.rate_id.as_deref(),
+                label: tax.label.as_deref().unwrap_or_default(),
+            };
+            if is_national && self.choice_for(&part).is_none() {
+                part.id = None;
+            }
+            Some(part)
+        });
+        parts.collect()
+    }
+
+    fn choice_for(&self, part: &Part<'_>) -> Option<&'a Named> {
+        let id = part.id?;
+        let mut choices = self.choices.iter();
+        choices.find(|Named(name, _)| is_named(name, None, &[part.rate], Some(id)))
+    }
+
+    /// Whether the rate of a part could lead to the tax of another region.
+    fn needs_id(&self, part: &Part<'_>, all: &[Part<'_>]) -> bool {
+        if part.id.is_none() {
+            return false;
+        }
+        if self.choice_for(part).is_some() {
+            return true;
+        }
+
+        // Without any single tax of the rate, only a group can fit.
+        let matching = with_rates(self.taxes, &[part.rate]);
+        if all.iter().filter(|other| other.rate == part.rate).count() > 1 {
+            return !matching.is_empty();
+        }
+
+        let by_rate = applicable(self.choices, (part.rate, None), self.country);
+        match by_rate.and_then(|choice| configured(self.taxes, choice).ok()) {
+            // A chart's own tax is named only by its rate, and stands for no region.
+            Some(chosen) => matching.iter().any(|other| {
+                other.id != chosen.id
+                    && other.included == chosen.included
+                    && !words(&other.name).is_empty()
+            }),
+            None => matching.len() > 1,
+        }
+    }
+
+    fn of_id(&self, part: &Part<'_>) -> Result<&'a Tax, Failure> {
+        if let Some(choice) = self.choice_for(part) {
+            return configured(self.taxes, choice).map_err(|detail| unmapped(part, detail));
+        }
+
+        let label = words(part.label);
+        let mut named_alike = with_rates(self.taxes, &[part.rate]);
+        named_alike.retain(|tax| !label.is_empty() && words(&tax.name) == label);
+        match named_alike[..] {
+            [only] => Ok(only),
+            _ => Err(self.ask(part, &[])),
+        }
+    }
+
+    /// Offers the taxes of a part's rate, except those that its line has `taken`.
+    fn ask(&self, part: &Part<'_>, taken: &[&Tax]) -> Failure {
+        let mut matching = with_rates(self.taxes, &[part.rate]);
+        matching.retain(|tax| !taken.contains(tax));
+        let options: Vec<String> = matching
+            .iter()
+            .map(|tax| tax.as_option(&key_of(part)))
+            .collect();
+
+        let rate = part.rate;
+        let mut detail = match part.label {
+            "" => {
+                format!("which tax is the shop's regional tax of {rate} %? Create one in the ERP")
+            }
+            label => format!(
+                "which tax is the shop's '{label}' of {rate} %? Create one with that name in the ERP"
+            ),
+        };
+        if !options.is_empty() {
+            detail = format!("{detail}, or choose one: {}", options.join(", "));
+        }
+        unmapped(part, detail)
+    }
+}
+
+/// The name of a part's choice, such as `4@web#7`.
+fn key_of(part: &Part<'_>) -> String {
+    match part.id {
+        Some(id) => format!("{}@{id}", part.rate),
+        None => part.rate.to_string(),
+    }
+}
+
+fn unmapped(part: &Part<'_>, detail: String) -> Failure {
+    Failure::Unmapped {
+        missing: Source::Tax(key_of(part)),
+        kind: FailureKind::Conflict,
+        detail,
+    }
+}
+
+/// A name without its case, its punctuation and its rate.
+fn words(name: &str) -> Vec<String> {
+    name.split(|character: char| !character.is_alphanumeric())
+        .filter(|word| word.contains(char::is_alphabetic))
+        .map(str::to_lowercase)
+        .collect()
+}
