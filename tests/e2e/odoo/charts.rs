@@ -1,4 +1,4 @@
-//! The service keeps right books with the charts of three countries. Each is set up as in the
+//! The service keeps right books with the charts of five countries. Each is set up as in the
 //! tutorial, and then by following what `erp check` prints.
 
 use regex::Regex;
@@ -11,7 +11,9 @@ use super::shop::{Article, BOOK, MUG, Shop};
 use super::tenant::Tenant;
 use support::world::World;
 
+mod france;
 mod month;
+mod new_york;
 mod questions;
 mod statement;
 
@@ -201,6 +203,13 @@ impl<'a> Seller<'a> {
         tenant
             .odoo
             .staff("stock.picking/button_validate", &delivery);
+    }
+
+    /// The customer buys these goods, and the warehouse ships them.
+    async fn complete(&mut self, goods: &[(Article, i64)]) {
+        self.shop.edit(goods).await;
+        self.ship(&self.shop.number());
+        self.shop.settle().await;
     }
 
     /// The journal items of the current order's documents, such as `posted paid 2000: 4000/20% Ust`.

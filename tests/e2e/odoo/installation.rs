@@ -35,6 +35,10 @@ pub enum Chart {
     Austrian,
     /// It has one sales account for all rates.
     British,
+    /// It has a tax for goods and one for services at each rate.
+    French,
+    /// That of a company in New York. Its taxes belong to no region.
+    American,
 }
 
 impl Chart {
@@ -45,6 +49,8 @@ impl Chart {
             Chart::German => Some(("l10n_de", "german_chart.py")),
             Chart::Austrian => Some(("l10n_at", "austrian_chart.py")),
             Chart::British => Some(("l10n_uk", "british_chart.py")),
+            Chart::French => Some(("l10n_fr_account", "french_chart.py")),
+            Chart::American => Some(("l10n_us_account", "american_chart.py")),
         }
     }
 }

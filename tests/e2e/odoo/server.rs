@@ -33,6 +33,8 @@ static GENERIC: OnceLock<Template> = OnceLock::new();
 static GERMAN: OnceLock<Template> = OnceLock::new();
 static AUSTRIAN: OnceLock<Template> = OnceLock::new();
 static BRITISH: OnceLock<Template> = OnceLock::new();
+static FRENCH: OnceLock<Template> = OnceLock::new();
+static AMERICAN: OnceLock<Template> = OnceLock::new();
 
 /// A database that the tests copy, and what `master_data.py` has stored in it.
 struct Template {
@@ -121,7 +123,7 @@ impl Odoo {
 
     /// Its major version.
     pub fn version() -> u64 {
-        let in_use = [&GERMAN, &AUSTRIAN, &BRITISH]
+        let in_use = [&GERMAN, &AUSTRIAN, &BRITISH, &FRENCH, &AMERICAN]
             .into_iter()
             .find_map(OnceLock::get);
         let in_use = in_use.unwrap_or_else(|| template(Chart::Generic));
@@ -308,6 +310,8 @@ fn template(chart: Chart) -> &'static Template {
         Chart::German => (&GERMAN, "ODOO_GERMAN_TEMPLATE"),
         Chart::Austrian => (&AUSTRIAN, "ODOO_AUSTRIAN_TEMPLATE"),
         Chart::British => (&BRITISH, "ODOO_BRITISH_TEMPLATE"),
+        Chart::French => (&FRENCH, "ODOO_FRENCH_TEMPLATE"),
+        Chart::American => (&AMERICAN, "ODOO_AMERICAN_TEMPLATE"),
     };
 
     template.get_or_init(|| {

@@ -139,6 +139,8 @@ pub fn add_refund(
 struct Api {
     /// Each order with its refunds, by its id.
     orders: HashMap<String, (Value, Value)>,
+    /// Other responses, by their path.
+    pages: HashMap<String, Value>,
 }
 
 impl Behaviour for Api {
@@ -153,6 +155,10 @@ impl Behaviour for Api {
 
     fn execute(&mut self, request: &Request) -> String {
         let path = Self::name(request);
+        if let Some(page) = self.pages.get(&path) {
+            return http_response(200, "", &page.to_string());
+        }
+
         let mut parts = path.split('/').skip_while(|part| *part != "orders").skip(1);
         let known = parts.next().and_then(|id| self.orders.get_mut(id));
         let body = match (request.method.as_str(), known, parts.next()) {
@@ -250,6 +256,12 @@ impl<'a> Shop<'a> {
     /// The URL of its API.
     pub fn url(&self) -> String {
         format!("http://{}", self.api.address())
+    }
+
+    /// Lets its API return this for a resource such as `taxes`.
+    pub fn serve(&self, resource: &str, page: Value) {
+        let path = format!("/wp-json/wc/v3/{resource}");
+        self.api.with(|api| api.pages.insert(path, page));
     }
 
     /// The number of the order that the steps are about.
