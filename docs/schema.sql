@@ -498,6 +498,7 @@ CREATE TABLE shop_orders (
     erased_at         TIMESTAMP,
     status            TEXT,
     has_only_deposit  BOOLEAN NOT NULL DEFAULT false,
+    shipment          TEXT,
     PRIMARY KEY (tenant_id, channel, external_order_id),
     FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);

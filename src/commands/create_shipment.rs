@@ -12,6 +12,7 @@ use super::from_shop::Reportable;
 use super::named_order::{self, MAX_REFERENCE};
 use super::{Command, Method, Spec, cause, contradictions};
 use crate::access::api_key::Scope;
+use crate::connections::shop::shipped;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -139,7 +140,8 @@ impl Reportable for CreateShipment {
             fulfilment: update.after().fulfilment(),
             shipment,
         };
-        let has_message = lifecycle::notify_shop(tx.db, cause(tx), &order, &message)?;
+        let has_message = !shipped::settle(tx.db, tenant_id, &order, is_last)?
+            && lifecycle::notify_shop(tx.db, cause(tx), &order, &message)?;
         Ok(CommandOutput {
             has_message,
             ..output(201, shipment_id, order.order_id)

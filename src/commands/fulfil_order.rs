@@ -11,6 +11,7 @@ use model::order::id::ORDER_ID;
 
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order_output};
 use crate::access::api_key::Scope;
+use crate::connections::shop::shipped;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -46,8 +47,8 @@ impl Command for FulfilOrder {
         let update = Update::new(tx.db, &tx.request.tenant_id, &order, LedgerEvent::Fulfilled)?;
         check_message_limit(tx, &order)?;
         update.apply_without_notice(tx.db, tx.now)?;
-        let has_message =
-            lifecycle::notify_shop(tx.db, cause(tx), &order, &ShopMessage::Fulfilled)?;
+        let has_message = !shipped::settle(tx.db, &tx.request.tenant_id, &order, true)?
+            && lifecycle::notify_shop(tx.db, cause(tx), &order, &ShopMessage::Fulfilled)?;
         Ok(order_output(order.order_id, order.status, has_message))
     }
 }

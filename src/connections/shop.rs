@@ -19,6 +19,7 @@ pub mod events;
 mod missed;
 pub mod removal;
 pub mod senders;
+pub mod shipped;
 pub mod snapshots;
 pub mod stock_syncs;
 

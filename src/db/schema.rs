@@ -516,6 +516,7 @@ diesel::table! {
         erased_at -> Nullable<Timestamp>,
         status -> Nullable<Text>,
         has_only_deposit -> Bool,
+        shipment -> Nullable<Text>,
     }
 }
 

@@ -22,6 +22,7 @@ mod heading {
     pub(super) const PAYMENT: &str = "A payment needs attention";
     pub(super) const REFUND: &str = "A refund needs attention";
     pub(super) const REPORT: &str = "The ERP's report cannot be used";
+    pub(super) const SHIPPED_FROM_SHOP: &str = "Do you ship from the shop?";
     pub(super) const STOCK: &str = "Some stock is not synced";
 }
 
@@ -403,6 +404,21 @@ issue_codes! {
                  goods, cancel the sales order in the ERP.",
         next_step: Some(NextStep::InErp),
         flags: &[Flag::ExplainsDifference],
+    }
+
+    /// A completed order was fully refunded, and nothing says whether its goods have left.
+    RefundedAfterCompletion = "refunded_after_completion" {
+        owner: Owner::Inbox,
+        closing: Closing::Temporary,
+        urgency: Urgency::Alert,
+        heading: heading::SHIPPED_FROM_SHOP,
+        problem: "The order was completed and then fully refunded in the shop, and the ERP doesn't \
+                  report whether its goods have left.",
+        advice: "Yes treats the refund as a return, and No cancels the order. Your answer applies \
+                 to all of this shop's orders, so choose No if a plugin completes them on payment. \
+                 In this shop, does Completed mean that the goods have left?",
+        answers: &[Answer::ShipsFromShop, Answer::ShipsFromErp],
+        hint: "The answer is stored in the shop's setting 'shipped'",
     }
 
     /// An order was refunded except for what a gift card paid.
@@ -919,6 +935,28 @@ issue_codes! {
         heading: heading::BOOKS,
         problem: "The payments in the ERP differ from the order.",
         detail: Detail::BeginsWithProblem,
+        next_step: Some(NextStep::InErp),
+    }
+
+    /// A shop has completed orders whose goods are still open in the ERP.
+    CompletedNotShipped = "completed_not_shipped" {
+        owner: Owner::ErpPoll,
+        closing: Closing::Temporary,
+        urgency: Urgency::Alert,
+        heading: heading::SHIPPED_FROM_SHOP,
+        problem: "Orders are completed in the shop, but their goods are still open in the ERP.",
+        answers: &[Answer::ShipsFromShop, Answer::ShipsFromNowOn, Answer::ShipsFromErp],
+        hint: "The answer is stored in the shop's setting 'shipped'",
+    }
+
+    /// Goods have left from the shop, and the service can't record that in the ERP.
+    DeliveryNotValidated = "delivery_not_validated" {
+        owner: Owner::ErpPoll,
+        closing: Closing::Accepts,
+        urgency: Urgency::Alert,
+        heading: heading::DELIVERY,
+        problem: "The order has shipped from the shop, but its goods are still open in the ERP.",
+        advice: "Record the delivery of {sales order} in the ERP, and don't ship the goods again.",
         next_step: Some(NextStep::InErp),
     }
 

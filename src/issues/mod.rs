@@ -30,6 +30,7 @@ pub mod other_site;
 mod question;
 mod rechecks;
 mod resolution;
+pub mod shipped_from_shop;
 mod stored;
 mod text;
 

@@ -35,6 +35,12 @@ model::token_enum! {
         Discount = "discount",
         /// The sale that the ERP reports is the order's, so its number becomes the `erpReference`.
         Adopt = "adopt",
+        /// The shop's status means that the goods have left, also for the orders.
+        ShipsFromShop = "ships_from_shop",
+        /// It means that from now on, and the listed orders are left to staff.
+        ShipsFromNowOn = "ships_from_now_on",
+        /// The shop's status says nothing about the goods.
+        ShipsFromErp = "ships_from_erp",
         /// The changes of prices that wait are right, and the next round writes them to the shop.
         Approve = "approve",
     }
@@ -58,6 +64,9 @@ impl Answer {
             Answer::Discount => "For the discount: the customer gets the goods",
             Answer::SeparateMoney => "The customer received both",
             Answer::Adopt => "Yes: adopt the new number",
+            Answer::ShipsFromShop => "Yes, it means shipped",
+            Answer::ShipsFromNowOn => "Yes, but skip these orders",
+            Answer::ShipsFromErp => "No, it doesn't mean shipped",
             Answer::Approve => "Approve these prices",
         }
     }

@@ -6,7 +6,9 @@ use diesel::prelude::*;
 
 use super::rechecks::evaluate_again;
 use super::stored::{is_open, open_rows_of_order, rows_of_order, to_json};
-use super::{Answer, Issue, IssueCode, IssueState, Params, StoredIssue, other_site};
+use super::{
+    Answer, Issue, IssueCode, IssueState, Params, StoredIssue, other_site, shipped_from_shop,
+};
 use crate::access::audit_log::{self, Decision};
 use crate::connections::shop::events::{self, Source};
 use crate::connections::shop::{OrderKey, snapshots};
@@ -99,6 +101,9 @@ pub fn resolve(
             }
             if let Some(key) = &key {
                 follow_closing(db, key, &open.issue, forget_at)?;
+            }
+            if let IssueResolution::Answer(answer) = resolution {
+                shipped_from_shop::follow_answer(db, tenant_id, open, answer)?;
             }
         }
     }

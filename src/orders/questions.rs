@@ -28,6 +28,9 @@ pub fn event_of_answer(question: &Issue, answer: Answer) -> Option<LedgerEvent> 
         Answer::NeverReturned
         | Answer::SeparateMoney
         | Answer::Twice
+        | Answer::ShipsFromShop
+        | Answer::ShipsFromNowOn
+        | Answer::ShipsFromErp
         | Answer::Adopt
         | Answer::Approve => None,
         Answer::Shipped => refund_assigned(question, RefundedGoods::Shipped),

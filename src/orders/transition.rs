@@ -238,7 +238,8 @@ fn rejection_code(kind: Kind) -> Code {
             | MessageType::OrderReplaced
             | MessageType::OrderAmended
             | MessageType::OrderHeld
-            | MessageType::OrderReleased,
+            | MessageType::OrderReleased
+            | MessageType::ShippedFromShop,
         ) => Code::RejectedByErp,
 
         // An ERP rejects a cancellation when it is too late.

@@ -80,10 +80,10 @@ impl OpenMessage {
         self.kind == Kind::OperationUpdated.as_str() && self.state == State::DeadLetter
     }
 
-    /// Whether this message lets the order's later messages go first. A bookkeeping message does,
-    /// unless it is being sent: if it keeps failing, it must not hold up a refund that stops goods.
+    /// Whether this message lets the order's later messages go first. That of a check does, unless
+    /// it is being sent: if it keeps failing, it must not hold up a refund that stops goods.
     fn goes_last(&self) -> bool {
-        self.is(MessageType::BookkeepingDue) && self.state != State::Leased
+        self.message_type().is_some_and(MessageType::follows_check) && self.state != State::Leased
     }
 }
 

@@ -20,6 +20,7 @@ mod prices;
 mod sales;
 mod sequences;
 mod server;
+mod shipped_from_shop;
 mod shop;
 mod staff;
 mod stock;

@@ -35,6 +35,7 @@ mod restored_shop;
 mod retired_shop;
 mod senders;
 mod settings;
+mod shipped_from_shop;
 mod time_zone;
 mod trash;
 mod upgrade;
@@ -124,6 +125,16 @@ fn resolve(world: &World, condition: &str, resolution: IssueResolution) {
         })
         .expect("the database works");
     }
+}
+
+/// Answers the first open question at the desk.
+async fn answer(world: &World, answer: &str) {
+    let question = &world.rows("SELECT issue_id FROM issues WHERE state = 'open'")[0]["issue_id"];
+    let path = format!("/desk/issues/{}/resolve", question.as_str().expect("an id"));
+
+    let operator = crate::desk::repairs::Operator::new(world).await;
+    let form = [("outcome", "answer"), ("answer", answer)];
+    operator.post(&path, &form).await.expect(303);
 }
 
 fn close_all(world: &World) {

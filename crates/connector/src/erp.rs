@@ -151,6 +151,8 @@ pub struct Capabilities {
     pub withdraws_refunds: bool,
     /// Whether it accepts [`MessageType::PaymentReversed`].
     pub reverses_payments: bool,
+    /// Whether it accepts [`MessageType::ShippedFromShop`].
+    pub validates_deliveries: bool,
     /// Whether goods that are refunded before shipping stay on its delivery.
     pub ships_refunded_goods: bool,
     /// Whether the service is sure to learn of its shipments. If not, an order that looks unshipped
@@ -162,13 +164,14 @@ pub struct Capabilities {
 }
 
 impl Capabilities {
-    /// Those of an ERP that follows the whole lifecycle.
+    /// Those of an ERP that follows the whole lifecycle, and whose own staff ship the goods.
     pub const ALL: Capabilities = Capabilities {
         amends: true,
         holds: true,
         reopens: true,
         withdraws_refunds: true,
         reverses_payments: true,
+        validates_deliveries: false,
         ships_refunded_goods: false,
         reports_shipments: true,
         follows_desired_state: false,
@@ -336,6 +339,8 @@ model::token_enum! {
         RefundWithdrawn = "refund.withdrawn",
         /// What is missing in the order's books is to be booked: see [`bookkeeping`].
         BookkeepingDue = "order.bookkeeping_due",
+        /// The goods have left from the shop, so their open delivery is to be validated.
+        ShippedFromShop = "order.shipped_from_shop",
     }
 }
 
@@ -377,7 +382,16 @@ impl MessageType {
     /// Whether the message goes into the queue of refunds, where it holds up no order.
     #[must_use]
     pub fn is_accounting(self) -> bool {
-        self.is_refund() || self == MessageType::BookkeepingDue
+        self.is_refund() || self.follows_check()
+    }
+
+    /// Whether a check queues the message, to bring the ERP's records up to date with the order.
+    #[must_use]
+    pub fn follows_check(self) -> bool {
+        matches!(
+            self,
+            MessageType::BookkeepingDue | MessageType::ShippedFromShop
+        )
     }
 
     /// Whether only ERPs with a [capability](Capabilities) or an option for it get the message.
@@ -392,6 +406,7 @@ impl MessageType {
                 | MessageType::PaymentReversed
                 | MessageType::RefundWithdrawn
                 | MessageType::BookkeepingDue
+                | MessageType::ShippedFromShop
         )
     }
 }

@@ -12,6 +12,7 @@ use crate::{Access, Failure, Settings};
 
 mod api;
 mod message;
+mod shipped;
 mod snapshot;
 
 pub use api::{
@@ -20,6 +21,7 @@ pub use api::{
 };
 pub use ledger::Fulfilment;
 pub use message::{ShopGateway, ShopMessage, ShopOutgoing, Subject};
+pub use shipped::ShippedStatuses;
 pub use snapshot::{
     AddressLines, ShopPayment, ShopRefund, ShopRefundLine, Snapshot, Stage, Summary,
 };

@@ -180,7 +180,7 @@ fn key<'a>(tenant_id: &'a TenantId, order_id: &'a OrderId, ordered_at: Timestamp
 }
 
 /// Withdraws the verdict of an order that has changed, and makes its check due.
-pub(crate) fn invalidate(
+pub fn invalidate(
     db: &mut Db,
     tenant_id: &TenantId,
     order_id: &OrderId,

@@ -130,6 +130,8 @@ pub(super) fn plan(
 fn reports_a_fact(kind: Kind) -> bool {
     match kind {
         Kind::Erp(MessageType::OrderReopened) => true,
+        // The next check raises an issue, which lasts only until staff have shipped the goods.
+        Kind::Erp(MessageType::ShippedFromShop) => false,
         Kind::Erp(message_type) => message_type.is_money() || message_type.is_accounting(),
         other => other.is_for_shop(),
     }

@@ -3,12 +3,12 @@
 use serde_json::{Value, json};
 use support::db_test;
 use support::relay::connect_sandbox;
-use support::woocommerce::Woo;
+use support::woocommerce::{Woo, inbox, work};
 use support::world::{TENANT, World};
 
 use super::issues::send;
 use super::out_of_order::{at, ship};
-use super::{codes, has_only};
+use super::{answer, codes, has_only};
 
 const CAN_BE_LATE: &str = "orders WHERE to_ship_since IS NOT NULL";
 const CANCELLED: &str = "orders WHERE status IN ('cancelling', 'cancelled')";
@@ -42,14 +42,49 @@ async fn a_completed_order_is_never_late(world: World) {
     assert_eq!((world.count("refunds"), world.count(CAN_BE_LATE)), (1, 0));
 }
 
-#[db_test(either)]
-async fn a_full_refund_of_a_completed_order_is_a_return(world: World) {
-    let shop = Woo::connect(&world);
-    send(&world, &shop, &completed(9)).await;
-    send(&world, &shop, &fully_refunded(completed(10))).await;
+/// Completes an order, and then refunds it fully.
+async fn complete_and_refund(world: &World, shop: &Woo, id: u32) {
+    for mut order in [completed(9), fully_refunded(completed(10))] {
+        (order["id"], order["order_key"]) = (json!(id), json!(format!("wc_order_{id}")));
+        send(world, shop, &order).await;
+    }
+}
 
+/// Answers one of two questions, and then refunds a third order. Returns how many are cancelled.
+async fn cancelled_after(world: &World, given: &str) -> i64 {
+    let shop = Woo::connect(world);
+    complete_and_refund(world, &shop, 1).await;
+    complete_and_refund(world, &shop, 2).await;
+    assert_eq!(codes(world), ["refunded_after_completion"; 2]);
+    assert_eq!((world.count("refunds"), world.count(CANCELLED)), (2, 0));
+
+    answer(world, given).await;
+    work(world, &inbox(world, &[])).await;
+    complete_and_refund(world, &shop, 3).await;
+    assert_eq!(codes(world), [""; 0]);
+    world.count(CANCELLED)
+}
+
+#[db_test]
+async fn a_full_refund_is_a_return_if_completed_means_shipped(world: World) {
+    assert_eq!(cancelled_after(&world, "ships_from_shop").await, 0);
+}
+
+#[db_test(either)]
+async fn a_full_refund_cancels_if_orders_are_completed_on_payment(world: World) {
+    assert_eq!(cancelled_after(&world, "ships_from_erp").await, 3);
+}
+
+#[db_test(either)]
+async fn a_custom_status_that_means_shipped_outlasts_the_refund(world: World) {
+    let shop = Woo::with_settings(&world, r#"{"since":"2026-12-17","shipped":["sent"]}"#);
+    send(&world, &shop, &at(8, "sent", true)).await;
+    assert_eq!((world.count("orders"), world.count(CAN_BE_LATE)), (1, 0));
+
+    for hour in [9, 10] {
+        send(&world, &shop, &fully_refunded(at(hour, "sent", true))).await;
+    }
     assert_eq!((world.count("refunds"), world.count(CANCELLED)), (1, 0));
-    assert_eq!(codes(&world).len(), 0);
 }
 
 #[db_test(either)]

@@ -11,7 +11,7 @@ use super::holds::stop;
 use super::issues::send;
 use super::out_of_order::at;
 
-fn change(world: &World, setting: &str) -> Result<(), String> {
+pub(super) fn change(world: &World, setting: &str) -> Result<(), String> {
     let shop = ["shop", "change", "--tenant", TENANT, "--channel", CHANNEL];
     let arguments = [&shop[..], &["--setting", setting]].concat();
     let output = process::run(world.database().url(), &arguments, &[]);
@@ -22,7 +22,7 @@ fn change(world: &World, setting: &str) -> Result<(), String> {
     Err(String::from_utf8(output.stderr).expect("it is text"))
 }
 
-fn stored(world: &World, name: &str) -> Value {
+pub(super) fn stored(world: &World, name: &str) -> Value {
     let row = &world.rows("SELECT settings FROM shops")[0];
     let settings = row["settings"].as_str().expect("a text");
     serde_json::from_str::<Value>(settings).expect("it is JSON")[name].take()

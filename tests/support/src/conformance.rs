@@ -45,6 +45,10 @@ impl Trial<'_> {
                 "bookkeeping",
                 r#""bookkeeping":{"invoices":true,"figures":"0"}"#.to_owned(),
             ),
+            MessageType::ShippedFromShop => (
+                "delivery",
+                r#""delivery":{"shipments":"0","version":"1"}"#.to_owned(),
+            ),
             MessageType::OrderCancelled => ("cancel", r#""reason":"no longer wanted""#.to_owned()),
             MessageType::PaymentReceived => (
                 "payment",

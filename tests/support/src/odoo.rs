@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 mod books;
 mod changes;
 mod customers;
+mod deliveries;
 mod external_ids;
 mod polled;
 mod revenue;
@@ -115,6 +116,8 @@ pub struct Odoo {
     pub orders: Vec<Value>,
     /// The sales orders that were shipped or cancelled, with their lines and deliveries.
     pub changed: Vec<Value>,
+    /// Fields in which its open delivery orders differ from an ordinary one.
+    pub delivery_fields: Vec<(&'static str, Value)>,
     /// The invoices and credit notes of `changed`, with their rows.
     pub documents: Vec<Value>,
     /// What polls have asked for, and the other records that they find.
@@ -318,6 +321,7 @@ impl Odoo {
                     .cloned()
                     .collect())
             }
+            "button_validate" => Ok(self.validate_delivery(sent)),
             "button_cancel" => Ok(self.cancel_credit_notes(sent)),
             "read" | "web_read" if self.replica.is_some() => Ok(json!([self.replica])),
             "write" if matches!(model, "account.move" | "stock.picking") => Ok(json!(true)),

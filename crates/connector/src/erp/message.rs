@@ -5,7 +5,7 @@
 //! [desired state](super::desired) to every message about goods.
 
 use ledger::{Ledger, RefundEntry};
-use model::body::{Body, Field};
+use model::body::{Body, Field, UnsignedDecimal};
 use model::json::Json;
 use model::money::exact;
 use model::order::Order;
@@ -159,6 +159,18 @@ pub enum Notice<'a> {
     RefundWithdrawn(RefundNotice<'a>),
     /// The order's books may lack something.
     BookkeepingDue(&'a BookkeepingRequest),
+    /// The shop's staff have shipped the goods that the ERP still has open.
+    ShippedFromShop(&'a DeliveryRequest),
+}
+
+model::body! {
+    /// The state of an order in which the service has asked for its delivery to be validated.
+    pub struct DeliveryRequest {
+        /// How many shipments the ERP had. Once it has more, an open delivery is for other goods.
+        shipments: UnsignedDecimal<15, 0>,
+        /// The order's version. The same version causes only one request.
+        version: UnsignedDecimal<15, 0>,
+    }
 }
 
 /// A refund, with all that its credit note is derived from.
@@ -189,6 +201,7 @@ impl Notice<'_> {
             Notice::RefundCreated(_) => MessageType::RefundCreated,
             Notice::RefundWithdrawn(_) => MessageType::RefundWithdrawn,
             Notice::BookkeepingDue(_) => MessageType::BookkeepingDue,
+            Notice::ShippedFromShop(_) => MessageType::ShippedFromShop,
         }
     }
 
@@ -198,7 +211,7 @@ impl Notice<'_> {
     pub fn has_desired_state(self) -> bool {
         match self {
             Notice::PaymentReceived { released_order, .. } => released_order.is_some(),
-            Notice::BookkeepingDue(_) => false,
+            Notice::BookkeepingDue(_) | Notice::ShippedFromShop(_) => false,
             Notice::OrderCancelled { .. }
             | Notice::OrderReopened { .. }
             | Notice::OrderAmended { .. }
@@ -265,6 +278,7 @@ impl Notice<'_> {
                 ]
             }
             Notice::BookkeepingDue(request) => vec![("bookkeeping", request.to_json())],
+            Notice::ShippedFromShop(request) => vec![("delivery", request.to_json())],
             Notice::RefundCreated(notice) => notice.fields(),
             Notice::RefundWithdrawn(notice) => RefundNotice {
                 refund: &without_reason(notice.refund),
@@ -370,6 +384,8 @@ pub struct Content {
     pub releases_hold: bool,
     /// What is to be booked.
     pub bookkeeping: Option<BookkeepingRequest>,
+    /// Which delivery is to be validated.
+    pub delivery: Option<DeliveryRequest>,
     /// The desired state, after its sequence. A stored message may lack it.
     pub desired: Option<(i64, DesiredState)>,
 }
@@ -398,6 +414,7 @@ impl Content {
             bookkeeping: payload
                 .get("bookkeeping")
                 .and_then(BookkeepingRequest::read),
+            delivery: payload.get("delivery").and_then(DeliveryRequest::read),
             desired: payload.get(desired::FIELD).and_then(DesiredState::read),
         }
     }

@@ -53,6 +53,7 @@ mod session;
 mod setup;
 mod stock;
 mod totals;
+mod validation;
 mod warning;
 
 use api::{Api, Shared};
@@ -108,6 +109,7 @@ impl Driver for OdooDriver {
     fn capabilities(&self, _: &str) -> Capabilities {
         // Staff book a reversed payment. Odoo hears only of the hold that follows from it.
         Capabilities {
+            validates_deliveries: true,
             reverses_payments: false,
             ..Capabilities::ALL
         }
@@ -203,6 +205,7 @@ impl Gateway for Odoo {
             | MessageType::OrderReleased
             | MessageType::PaymentReversed
             | MessageType::RefundWithdrawn
+            | MessageType::ShippedFromShop
             | MessageType::BookkeepingDue
             | MessageType::RefundCreated => Verification::LookupThenSend,
             MessageType::PaymentReceived => self.options.sales.payment_verification(),
@@ -259,6 +262,7 @@ impl Gateway for Odoo {
             | MessageType::OrderHeld
             | MessageType::OrderReleased
             | MessageType::PaymentReversed
+            | MessageType::ShippedFromShop
             | MessageType::RefundWithdrawn => Ok(None),
         }
     }
@@ -284,6 +288,7 @@ impl Gateway for Odoo {
             | MessageType::RefundCreated
             | MessageType::RefundWithdrawn => amend::apply(session, message).await,
             MessageType::BookkeepingDue => bookkeeping::book(session, message).await,
+            MessageType::ShippedFromShop => validation::validate(session, message).await,
         }
     }
 

@@ -465,6 +465,7 @@ impl Gateway for Tryton {
             | MessageType::OrderReleased
             | MessageType::PaymentReversed
             | MessageType::RefundWithdrawn
+            | MessageType::ShippedFromShop
             | MessageType::BookkeepingDue
             | MessageType::RefundCreated => Verification::LookupThenSend,
             MessageType::PaymentReceived => self.options.sales.payment_verification(),
@@ -514,6 +515,7 @@ impl Gateway for Tryton {
             | MessageType::OrderReleased
             | MessageType::PaymentReversed
             | MessageType::RefundWithdrawn
+            | MessageType::ShippedFromShop
             | MessageType::BookkeepingDue => Ok(None),
             MessageType::OrderCancelled => {
                 let sale = session
@@ -552,6 +554,7 @@ impl Gateway for Tryton {
             | MessageType::OrderReleased
             | MessageType::PaymentReversed
             | MessageType::RefundWithdrawn
+            | MessageType::ShippedFromShop
             | MessageType::BookkeepingDue) => Err(unsupported(other)),
         };
         match result {

@@ -102,6 +102,7 @@ impl Options {
             reopens: self.accepts(MessageType::OrderReopened),
             withdraws_refunds: self.accepts(MessageType::RefundWithdrawn),
             reverses_payments: self.accepts(MessageType::PaymentReversed),
+            validates_deliveries: false,
             ships_refunded_goods: false,
             reports_shipments: self.reports_sales,
             follows_desired_state: self.accepts.is_some(),

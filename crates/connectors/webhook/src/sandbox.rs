@@ -281,6 +281,7 @@ impl Gateway for Sandbox {
             | MessageType::PaymentReversed
             | MessageType::RefundCreated
             | MessageType::RefundWithdrawn
+            | MessageType::ShippedFromShop
             | MessageType::BookkeepingDue => {
                 self.apply(message, None);
                 Ok(Receipt::created(None))

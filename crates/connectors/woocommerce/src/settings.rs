@@ -17,6 +17,17 @@ const OPEN: [&str; 6] = [
     "scheduled-payment",
 ];
 
+/// Later statuses in which no goods are to leave.
+const STOPPED: [&str; 7] = [
+    "on-hold",
+    "pre-ordered",
+    "partially-paid",
+    "cancelled",
+    "failed",
+    "refunded",
+    "trash",
+];
+
 /// The default of `bought`. The last two belong to an order whose deposit is paid.
 const PURCHASED: [&str; 5] = [
     "processing",
@@ -27,8 +38,9 @@ const PURCHASED: [&str; 5] = [
 ];
 
 /// The settings that list ids of the shop, each with what it lists and an example.
-const LISTS_OF_IDS: [(&str, &str, &str); 3] = [
+const LISTS_OF_IDS: [(&str, &str, &str); 4] = [
     ("bought", "status", "on-hold"),
+    ("shipped", "status", "completed"),
     ("holdUntilPaid", "payment method", "bacs"),
     ("shipUnpaid", "payment method", "cheque"),
 ];
@@ -49,10 +61,26 @@ pub(super) fn tidy(typed: &str) -> Result<String, String> {
                      {example}"
                 ));
             }
-            *entry = text.to_lowercase().into();
+
+            let mut id = text.to_lowercase();
+            if name == "shipped" {
+                id = shipped_status(&id)?.to_owned();
+            }
+            *entry = id.into();
         }
     }
     Ok(settings.to_string())
+}
+
+/// A typed status as the API spells it, unless goods must not leave in that status.
+fn shipped_status(typed: &str) -> Result<&str, String> {
+    let status = typed.strip_prefix("wc-").unwrap_or(typed);
+    if OPEN.contains(&status) || STOPPED.contains(&status) {
+        return Err(format!(
+            "an order in the status '{status}' must not ship, so remove it from shipped"
+        ));
+    }
+    Ok(status)
 }
 
 /// Whether one of the [`LISTS_OF_IDS`] has this id. A plugin's id may have capital letters.
@@ -67,6 +95,7 @@ pub(super) fn is_listed(ids: &[String], id: &str) -> bool {
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(super) struct Settings {
     bought: Option<Vec<String>>,
+    shipped: Vec<String>,
     pub(super) since: Option<NaiveDate>,
     pub(super) hold_until_paid: Vec<String>,
     pub(super) ship_unpaid: Vec<String>,
@@ -156,6 +185,7 @@ impl Settings {
             "cancelled" => Stage::Cancelled,
             "failed" => Stage::Failed,
             _ if OPEN.contains(&status) => Stage::Open,
+            _ if is_listed(&self.shipped, status) => Stage::Purchased,
             _ => Stage::Unknown,
         }
     }

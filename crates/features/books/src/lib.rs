@@ -15,5 +15,6 @@ pub mod differences;
 mod digest_input;
 pub mod queries;
 pub mod reconcile;
+pub mod shipped_from_shop;
 pub mod statement;
 mod tax_issues;

@@ -118,6 +118,7 @@ pub fn subject(kind: Kind) -> &'static str {
         Kind::Erp(MessageType::PaymentReversed) => "the payment reversal",
         Kind::Erp(MessageType::RefundWithdrawn) => "the refund withdrawal",
         Kind::Erp(MessageType::BookkeepingDue) => "the bookkeeping request",
+        Kind::Erp(MessageType::ShippedFromShop) => "the shop's shipment",
         Kind::Fulfilled => "the completion",
         Kind::Mail => "the email",
         Kind::Shipped => "the shipment",

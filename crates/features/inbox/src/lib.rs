@@ -15,7 +15,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use connector::http::Client;
-use connector::shop::{ApiAccess, ShopApi, ShopConnector, ShopError, ShopErrorKind};
+use connector::shop::{
+    ApiAccess, ShippedStatuses, ShopApi, ShopConnector, ShopError, ShopErrorKind,
+};
 use futures_util::future::join_all;
 use order_service::access::api_key::{self, Scope, internal};
 use order_service::background;
@@ -24,7 +26,7 @@ use order_service::config::{Config, Secrets};
 use order_service::connections::connectors;
 use order_service::connections::shop::events::{self, Event, Source};
 use order_service::connections::shop::{self, Shop};
-use order_service::db::{Db, DbError, Pools, Timestamp};
+use order_service::db::{Db, DbError, LOCK_WAIT, Pools, Timestamp};
 use order_service::id::ClientId;
 use order_service::issues::{self, IssueCode};
 use order_service::problem::Problem;
@@ -293,6 +295,11 @@ pub fn save_shop(db: &mut Db, mut shop: Shop) -> Result<(), DbError> {
 
     if settings_changed {
         process::end_issues_of_read_fields(db, &shop)?;
+
+        let is_known = ShippedStatuses::read(&shop.settings).is_known();
+        db.transaction(LOCK_WAIT, |db| {
+            issues::shipped_from_shop::ask(db, &shop, is_known)
+        })?;
     }
     Ok(())
 }

@@ -14,8 +14,9 @@ use std::time::Duration;
 use chrono::NaiveDate;
 use connector::erp::Capabilities;
 use connector::erp::bookkeeping::Bookkeeping;
-use connector::shop::{ShopRefund, Snapshot, Stage};
+use connector::shop::{ShippedStatuses, ShopRefund, Snapshot, Stage};
 use ledger::{Ledger, OrderState};
+use order_service::connections::shop::shipped::ShopShipment;
 use order_service::connections::time_zone::{self, Tz};
 use order_service::db::Timestamp;
 use order_service::id::OrderId;
@@ -39,6 +40,7 @@ mod refund_taxes;
 mod refunds;
 mod reopen;
 pub mod restore;
+mod shipped;
 #[cfg(test)]
 mod tests;
 
@@ -65,6 +67,8 @@ pub struct InboxFacts {
     pub has_expired_snapshot: bool,
     /// Whether, before this event, the shop's date of payment was only that of a deposit.
     pub had_only_deposit: bool,
+    /// What had been decided, before this event, about goods that the shop calls shipped.
+    pub shipment: Option<ShopShipment>,
     /// The newest snapshot.
     pub current: Snapshot,
     /// The checkout fields of `current` that nothing reads, and that look like a part of an address.
@@ -103,12 +107,6 @@ impl InboxFacts {
 
         may_be_purchased && !began_before_first_day
     }
-
-    /// Whether the shop has completed the order, and the ERP may never say that its goods have left.
-    /// No shipment is recorded for that, because such an ERP can still post its own.
-    pub(super) fn is_shipped_by_shops_word(&self) -> bool {
-        self.current.completed && !self.erp.reports_shipments
-    }
 }
 
 /// A checkout field that nothing reads, and that looks like a part of an address.
@@ -131,6 +129,8 @@ pub struct ShopFacts {
     pub has_api: bool,
     /// Whether it is notified of shipments.
     pub is_notified: bool,
+    /// Its statuses that mean that an order's goods have left.
+    pub shipped: ShippedStatuses,
     /// Orders purchased before this day are not imported.
     pub first_day: Option<NaiveDate>,
     /// The time zone in which that day begins.

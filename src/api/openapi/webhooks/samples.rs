@@ -93,7 +93,7 @@ fn to_erp(message_type: MessageType) -> Option<Value> {
         }),
         MessageType::RefundCreated => about_refund_of_one_mug(1),
         MessageType::RefundWithdrawn => about_refund_of_one_mug(2),
-        MessageType::BookkeepingDue => return None,
+        MessageType::BookkeepingDue | MessageType::ShippedFromShop => return None,
     };
     Some(fields)
 }

@@ -1,5 +1,5 @@
 //! What every check reads first, in one statement. Most orders have no issue and no recent message,
-//! so two flags save the queries for those.
+//! so flags save the queries for those.
 
 use diesel::dsl::exists;
 use diesel::prelude::*;
@@ -8,7 +8,8 @@ use ledger::comparison::ReplacedSku;
 
 use super::{Check, Row};
 use crate::db::schema::{
-    attempts, issues, order_checks, order_skus, orders, outbox, payments, statement_orders,
+    attempts, issues, order_checks, order_skus, orders, outbox, payments, shop_orders,
+    statement_orders,
 };
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
@@ -25,6 +26,8 @@ diesel::allow_tables_to_appear_in_same_query!(payments, attempts);
 diesel::allow_tables_to_appear_in_same_query!(payments, issues);
 diesel::allow_tables_to_appear_in_same_query!(payments, orders);
 diesel::allow_tables_to_appear_in_same_query!(payments, outbox);
+diesel::allow_tables_to_appear_in_same_query!(shop_orders, order_checks);
+diesel::allow_tables_to_appear_in_same_query!(shop_orders, payments);
 diesel::allow_tables_to_appear_in_same_query!(statement_orders, orders);
 diesel::allow_tables_to_appear_in_same_query!(statement_orders, payments);
 
@@ -48,6 +51,8 @@ pub struct Subject {
     pub replaced_skus: Vec<ReplacedSku>,
     /// Whether it has an issue, open or closed.
     pub has_issues: bool,
+    /// Whether the inbox has imported it.
+    pub is_imported: bool,
     /// Whether its last change and the delivery of all its messages came before the sale was read.
     pub is_at_rest: bool,
 }
@@ -61,6 +66,7 @@ type Joined = (
     bool,
     bool,
     Option<PaymentRow>,
+    bool,
 );
 
 /// Finds the order whose sale was requested at `read_at`.
@@ -94,6 +100,11 @@ pub fn find(
             issues::external_order_id.eq(coalesce(orders::external_order_id, orders::order_id)),
         );
 
+    let its_snapshot = shop_orders::table
+        .filter(shop_orders::tenant_id.eq(tenant_id))
+        .filter(shop_orders::channel.eq(orders::channel))
+        .filter(orders::external_order_id.eq(shop_orders::external_order_id.nullable()));
+
     // Citus refuses the statement unless this table too is compared with the tenant itself.
     let late_attempts = attempts::table
         .filter(attempts::tenant_id.eq(tenant_id))
@@ -118,11 +129,14 @@ pub fn find(
             exists(its_issues),
             exists(late_messages),
             Option::<PaymentRow>::as_select(),
+            exists(its_snapshot),
         ))
         .load(conn))?;
 
     let payments = found.iter_mut().filter_map(|row| row.6.take()).collect();
-    let Some((row, check, erp_side, skus, has_issues, has_late_messages, _)) = found.pop() else {
+    let Some((row, check, erp_side, skus, has_issues, has_late_messages, _, is_imported)) =
+        found.pop()
+    else {
         return Ok(None);
     };
 
@@ -132,6 +146,7 @@ pub fn find(
         payments,
         replaced_skus: replaced_skus::read(&row.order_id, skus.as_deref())?,
         has_issues,
+        is_imported,
         is_at_rest: !has_late_messages && row.updated_at <= read_at,
         row,
     }))

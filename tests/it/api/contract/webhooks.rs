@@ -24,6 +24,7 @@ fn every_outgoing_event_type_is_documented() {
         .filter(|(_, item)| item.get("post").is_some())
         .map(|(event_type, _)| event_type.as_str());
     let is_webhook = |kind: &Kind| match kind {
+        Kind::Erp(MessageType::ShippedFromShop) => false,
         Kind::Erp(message_type) => *message_type != MessageType::BookkeepingDue,
         other => other.is_for_shop(),
     };

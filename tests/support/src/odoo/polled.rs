@@ -16,6 +16,7 @@ impl Odoo {
                 let drafts = self.payments.iter().filter(|one| one["state"] == "draft");
                 drafts.map(payment).collect()
             }
+            "stock.picking" => vec![self.delivery_of(&domain[0][2])],
             "sale.order" => {
                 let sales = self.orders.iter().map(|order| self.sale(order));
                 sales.filter(|sale| meets(sale, &domain[0])).collect()

@@ -15,6 +15,7 @@ use model::payment::Payment;
 use order_service::connections::connection::{self, Connection, Destination};
 use order_service::connections::connectors;
 use order_service::connections::shop::OrderKey;
+use order_service::connections::shop::shipped::{self, Claim, ShopShipment};
 use order_service::db::{self, Db, DbError, Timestamp};
 use order_service::id::TenantId;
 use order_service::idempotency::Retention;
@@ -32,6 +33,7 @@ use super::schedule::{self, Watch};
 use crate::bookkeeping::{self, BookkeepingProgress, ComparedOrder, RecordingTimes};
 use crate::causes::Causes;
 use crate::differences;
+use crate::shipped_from_shop::{self, GRACE, NOT_VALIDATED, Step, Validation};
 use crate::statement::erp_side::ErpSide;
 use crate::statement::rows::store_erp_side;
 
@@ -45,6 +47,8 @@ pub struct Ours {
     pub check: Check,
     /// Its issues, including closed ones.
     pub issues: IssueList,
+    /// What its shop says about goods that are still open.
+    pub claim: Option<Claim>,
     /// When the sale was requested from the ERP.
     pub read_at: Timestamp,
     /// The sale, unless the ERP does not show it.
@@ -104,6 +108,11 @@ impl Ours {
             issues = issues::of_order(db, &OrderKey::of_issues(tenant_id, &row))?;
         }
 
+        let mut claim = None;
+        if subject.is_imported {
+            claim = shipped::claim(db, tenant_id, &row)?;
+        }
+
         // The round of a polled ERP is long, and an operator may have mapped a product or changed an
         // option since it began.
         let mut current_erp = None;
@@ -160,6 +169,7 @@ impl Ours {
 
         Ok(Ours {
             issues: IssueList(issues),
+            claim,
             row,
             facts,
             check,
@@ -196,6 +206,10 @@ impl Ours {
         let mut issues = self.issues.clone();
         plan::update_issues(&mut issues, Vec::new(), &self.facts);
 
+        if self.concerns_shipment_from_shop() {
+            return false;
+        }
+
         let mut verdict = Verdict::NotChecked;
         if let Some(comparison) = comparison {
             if Some(comparison) != self.check.comparison.as_ref() {
@@ -225,6 +239,59 @@ impl Ours {
         }
 
         verdict == self.check.verdict && as_raised(issues) == as_raised(self.issues.clone())
+    }
+
+    /// What has been decided about goods that have left from the shop, unless they're left to staff.
+    fn shipment_from_shop(&self) -> Option<ShopShipment> {
+        let decision = self.claim.as_ref()?.decision;
+        decision.filter(|decision| *decision != ShopShipment::LeftToStaff)
+    }
+
+    /// Whether there may be a delivery to validate, or an issue about that to end.
+    fn concerns_shipment_from_shop(&self) -> bool {
+        let mut issues = self.issues.0.iter();
+        self.shipment_from_shop().is_some() || issues.any(|(issue, _)| issue.code == NOT_VALIDATED)
+    }
+
+    /// Whether the shop has called the order shipped for so long that the ERP should have followed.
+    pub(super) fn is_claim_overdue(&self) -> bool {
+        let claim = self.claim.as_ref();
+        claim.is_some_and(|claim| schedule::time_since(claim.changed_at, self.read_at) >= GRACE)
+    }
+
+    /// Has the delivery of an order validated if it has shipped from the shop, and raises or ends
+    /// the issue that asks staff to do that.
+    fn follow_shop(&self, db: &mut Db, compared: ComparedOrder<'_>) -> Result<(), DbError> {
+        let mut step = Step::Nothing;
+        if let Some(shipment) = self.shipment_from_shop() {
+            step = shipped_from_shop::next_step(
+                shipment,
+                compared.ledger,
+                compared.sale,
+                compared.comparison,
+                &self.issues,
+                self.capabilities,
+            );
+        }
+
+        let reason = match step {
+            Step::Nothing => None,
+            Step::AwaitStaff => self
+                .is_claim_overdue()
+                .then(|| "this kind of ERP can't be told".to_owned()),
+            Step::AskStaff(reason) => Some(reason.to_owned()),
+            Step::Validate => match shipped_from_shop::request(db, compared)? {
+                Validation::Pending => return Ok(()),
+                Validation::Failed(reason) => Some(reason),
+            },
+        };
+
+        of_erp::update(db, compared.tenant_id, compared.order, |issues| {
+            issues.set(
+                NOT_VALIDATED,
+                reason.as_deref().map(shipped_from_shop::issue),
+            );
+        })
     }
 
     /// What the monthly statement should have of the sale, unless that is the `stored` side. A date
@@ -412,6 +479,9 @@ impl Ours {
                     sale,
                     comparison,
                 };
+                if self.concerns_shipment_from_shop() {
+                    self.follow_shop(db, compared)?;
+                }
                 let progress = compared.queue_bookkeeping(db, &options, retention)?;
 
                 // Any dead letter but that of the bookkeeping keeps the bookkeeping waiting.

@@ -21,7 +21,7 @@ use order_service::db::{self, Db, DbError, Timestamp};
 use order_service::id::{ClientId, OrderId};
 use order_service::idempotency::key::IdempotencyKey;
 use order_service::idempotency::response::Outcome;
-use order_service::issues::{Issue, IssueCode};
+use order_service::issues::{Issue, IssueCode, shipped_from_shop};
 use order_service::orders::Update;
 use order_service::orders::rows::order::{self, OrderRow};
 use order_service::orders::rows::order_check::Verdict;
@@ -91,6 +91,20 @@ impl Performer<'_> {
             let retention = self.lane.retention();
             let store = move |db: &mut Db| ours.store(db, &erp, raised, comparison, retention);
             verdict = self.write(store).await?;
+        }
+
+        if let Some(claim) = &ours.claim
+            && claim.decision.is_none()
+        {
+            // Only goods that the ERP still has to ship are a reason to ask.
+            let is_open = ours.sale.as_ref().is_some_and(|sale| !sale.is_finished)
+                && ours.facts.ledger.stop().is_none();
+            let is_settled = comparison.is_some() && verdict.is_some();
+            let is_due = is_open && is_settled && ours.is_claim_overdue();
+            let shop = claim.shop.clone();
+            let ask = move |db: &mut Db| shipped_from_shop::ask(db, &shop, is_due);
+            self.write(move |db| db.transaction(db::LOCK_WAIT, ask))
+                .await?;
         }
 
         Ok(Findings {

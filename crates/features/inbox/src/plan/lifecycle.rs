@@ -21,8 +21,8 @@ enum OrderEnd {
     Cancelled,
     /// The shop has fully refunded the order before any shipment, so we cancel ours.
     FullyRefunded,
-    /// The shop has fully refunded the order, but goods have left or a gift card paid a part. An
-    /// issue with this code asks an operator whether to cancel.
+    /// The shop has fully refunded the order, but goods may have left or a gift card paid a part.
+    /// An issue with this code asks an operator whether to cancel.
     RefundedButNeedsOperator(IssueCode),
 }
 
@@ -180,6 +180,10 @@ impl InboxPlanner<'_> {
             .ledger
             .should_cancel_as_refunded(self.unrecorded_refunds(ours))
         {
+            if self.has_left_unreported(ours).is_none() {
+                let question = IssueCode::RefundedAfterCompletion;
+                return Some(OrderEnd::RefundedButNeedsOperator(question));
+            }
             return Some(OrderEnd::FullyRefunded);
         }
 
@@ -231,11 +235,7 @@ impl InboxPlanner<'_> {
             return false;
         }
 
-        // An ERP that has posted a shipment knows better than the shop. And one that has only just
-        // got the order hasn't shipped it, and must not do so now.
-        let has_no_shipment = ours.ledger.fulfilment() == Fulfilment::Open;
-        if self.facts.is_shipped_by_shops_word() && has_no_shipment && !self.is_just_imported(ours)
-        {
+        if self.has_left_unreported(ours) == Some(true) {
             return false;
         }
 
@@ -250,6 +250,16 @@ impl InboxPlanner<'_> {
 
         // Refunds that the shop's trash hides have an issue of their own.
         !self.are_refunds_hidden()
+    }
+
+    /// Whether the goods have left although no shipment says so. `None` if only an operator knows.
+    fn has_left_unreported(&self, ours: &OurOrder) -> Option<bool> {
+        // An ERP that has posted a shipment knows better than the shop. And one that has only just
+        // got the order hasn't shipped it, and must not do so now.
+        if ours.ledger.fulfilment() != Fulfilment::Open || self.is_just_imported(ours) {
+            return Some(false);
+        }
+        self.facts.is_shipped_by_shops_word()
     }
 
     /// Whether our balance reflects the shop's figures. It does not while an edit, a refund or the

@@ -218,7 +218,7 @@ impl InboxPlanner<'_> {
 
     fn may_be_for_unshipped_goods(&self, ours: &OurOrder, entry: &RefundEntry) -> bool {
         // If the ERP reports no shipments, only the shop knows that the goods have left.
-        if self.facts.current.completed && !self.facts.erp.reports_shipments {
+        if self.facts.is_shipped_by_shops_word() != Some(false) {
             return false;
         }
 

@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use connector::shop::Topic;
-use order_service::connections::shop::OrderKey;
+use ledger::Fulfilment;
 use order_service::connections::shop::events::{self, Source};
 use order_service::connections::shop::snapshots::{self, ShopOrder};
+use order_service::connections::shop::{OrderKey, shipped};
 use order_service::db::{self, Db, DbError};
 use order_service::id::TenantId;
 use order_service::issues::{self, Issue, IssueCode, IssueState, of_shop};
 use order_service::orders::rows::order::{self, OrderRow, dates};
+use order_service::orders::rows::order_check;
 
 use super::{EventJob, checkout, legacy};
 use crate::erasure;
@@ -66,7 +68,7 @@ impl EventJob<'_> {
 
                     // Like a command, this locks the order before it touches the order's issues.
                     if let Some(ours) = &facts.ours
-                        && facts.is_shipped_by_shops_word()
+                        && facts.is_done_by_shops_word()
                     {
                         dates::mark_completed_in_shop(db, &key.tenant_id, &ours.order_id)?;
                     }
@@ -111,6 +113,7 @@ impl EventJob<'_> {
                         ..row
                     };
                     applied_snapshots::save(db, &key, &row)?;
+                    follow_shipment(db, &key, &facts)?;
 
                     // Only an open issue needs the snapshot of an erased order.
                     if is_erased && lifetime.is_some() {
@@ -181,6 +184,24 @@ impl EventJob<'_> {
             })
             .await
     }
+}
+
+/// Stores whether the order has shipped from the shop, and lets its check act on that.
+fn follow_shipment(db: &mut Db, key: &OrderKey, facts: &InboxFacts) -> Result<(), DbError> {
+    let shipment = facts.shipment_after_event();
+    let has_changed = shipment != facts.shipment;
+    if has_changed {
+        shipped::decide(db, key, shipment)?;
+    }
+
+    if let Some(ours) = &facts.ours
+        && ours.ledger.fulfilment() != Fulfilment::Shipped
+        && (has_changed || facts.needs_check_of_goods())
+    {
+        let now = db.now()?;
+        order_check::invalidate(db, &key.tenant_id, &ours.order_id, now)?;
+    }
+    Ok(())
 }
 
 /// For how long an order's snapshot is kept from now on. `None` means that it does not expire.

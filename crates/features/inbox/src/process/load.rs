@@ -1,6 +1,6 @@
 //! Loads the facts that an event's plan depends on.
 
-use connector::shop::{Snapshot, Topic};
+use connector::shop::{ShippedStatuses, Snapshot, Topic};
 use order_service::commands::Command;
 use order_service::commands::amend_order::AmendOrder;
 use order_service::commands::correct_address::CorrectAddress;
@@ -9,7 +9,7 @@ use order_service::connections::connection::{self, Destination, NO_ERP};
 use order_service::connections::connectors;
 use order_service::connections::shop::events::{self, Event, Source};
 use order_service::connections::shop::snapshots::{self, ShopOrder};
-use order_service::connections::shop::{OrderKey, Shop};
+use order_service::connections::shop::{OrderKey, Shop, shipped};
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::issues;
 use order_service::orders::rows::manual_booking;
@@ -52,11 +52,14 @@ impl EventJob<'_> {
             let erp = connectors::capabilities(db, &shop.tenant_id)?;
             let bookkeeping = connectors::bookkeeping_of(db, &shop.tenant_id)?;
             let is_notified = is_notified(db, shop)?;
-            let stored = snapshots::find(db, &key_copy)?;
+            let stored = (
+                snapshots::find(db, &key_copy)?,
+                shipped::decision(db, &key_copy)?,
+            );
             let latest = event_queue::latest(db, &key_copy)?;
             Ok((stored, latest, restored_at, erp, bookkeeping, is_notified))
         });
-        let (stored, latest, restored_at, erp, bookkeeping, is_notified) =
+        let ((stored, shipment), latest, restored_at, erp, bookkeeping, is_notified) =
             loaded.await.map_err(|error| unavailable(&error))?;
 
         let event = self.event;
@@ -94,6 +97,7 @@ impl EventJob<'_> {
                 has_api: self.shop.has_api(),
                 connected_at: self.shop.created_at,
                 is_notified,
+                shipped: ShippedStatuses::read(&self.shop.settings),
                 first_day,
                 zone: self.shop.zone_of_first_day(),
                 reading_changed_at: self.shop.reading_changed_at,
@@ -111,6 +115,7 @@ impl EventJob<'_> {
             previous_status,
             has_expired_snapshot,
             had_only_deposit: row.has_only_deposit,
+            shipment,
             current,
             unread_fields,
             received_at: row.received_at,
