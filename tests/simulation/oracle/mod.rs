@@ -141,7 +141,6 @@ impl Difference {
                 D::SurplusAfterChargeback,
                 D::NetPaid,
                 D::NetSale,
-                D::Status,
                 D::TooFewGoods,
                 D::GoodsTooEarly,
                 D::NotInvoiced,
