@@ -1223,6 +1223,39 @@ fn a_payout_that_was_booked_without_its_name_is_not_cancelled_as_a_mistake() {
 }
 
 #[test]
+fn the_payout_of_a_refund_in_doubt_is_compared_only_after_the_answer() {
+    for (accuracy, expected) in [
+        (Accuracy::Right, &[][..]),
+        (Accuracy::WrongAmount, &[IssueCode::PaymentDiffers]),
+    ] {
+        let mut world = World::new(
+            Setup {
+                pays_out: false,
+                ..BY_CARD
+            },
+            None,
+        );
+        let mut codes_after = |events: &[Event]| {
+            for event in events {
+                world.play(Step::plain(*event));
+            }
+            world.catch_up();
+            let open = world.service.open_issues();
+            Vec::from_iter(open.iter().map(|issue| issue.code))
+        };
+
+        let asked = codes_after(&[
+            Event::RefundByHand(3, ManualReturn::Bank),
+            Event::RefundAmount(3),
+            Event::BookMoney(Direction::Outgoing, Link::NamesSale, Accuracy::Right),
+            Event::BookMoney(Direction::Outgoing, Link::NamesSale, accuracy),
+        ]);
+        assert_eq!(asked, [IssueCode::RefundMayBeDuplicate]);
+        assert_eq!(codes_after(&[Event::Answer]), expected);
+    }
+}
+
+#[test]
 fn the_other_issues_wait_for_the_answer_about_a_duplicate_refund() {
     let by_hand = |how| Event::RefundByHand(10, how);
     let charged_back = Event::Chargeback(10, Dispute::OnHold);

@@ -119,12 +119,15 @@ pub fn review(
     let has_open_explanation =
         issues.has_open(&IssueCode::matching(IssueCode::explains_difference));
 
-    // The issue of a return waits for the answer about its refund, so nobody has accepted it.
-    let awaits_answer = comparison.has(DifferenceKind::OutstandingReturn)
+    // These differences wait for the answer about a refund, so nobody has accepted them.
+    let return_waits = comparison.has(DifferenceKind::OutstandingReturn)
         && issues.has_open(&[
             IssueCode::RefundedGoodsUnclear,
             IssueCode::RefundMayBeDiscount,
         ]);
+    let net_paid_waits = comparison.has(DifferenceKind::NetPaid)
+        && issues.has_open(&[IssueCode::RefundMayBeDuplicate]);
+    let awaits_answer = return_waits || net_paid_waits;
 
     let verdict = if has_open_difference || has_open_explanation || awaits_refund || awaits_answer {
         Verdict::Differs
@@ -262,7 +265,9 @@ fn explains(cause: &Issue, difference: IssueCode) -> bool {
     let is_about_money = cause.code.is_unrecorded_payment()
         || matches!(
             cause.code,
-            IssueCode::PayoutStopped | IssueCode::MoneyNotRecorded
+            IssueCode::PayoutStopped
+                | IssueCode::MoneyNotRecorded
+                | IssueCode::RefundMayBeDuplicate
         );
     if is_about_money {
         return difference == IssueCode::PaymentDiffers;
