@@ -1282,6 +1282,15 @@ fn the_other_issues_wait_for_the_answer_about_a_duplicate_refund() {
         ),
         (
             [2, 1],
+            Erp::FollowsMessages,
+            &[
+                by_hand(ManualReturn::Dashboard),
+                RefundPiece(0),
+                Event::Hold,
+            ],
+        ),
+        (
+            [2, 1],
             Erp::FollowsDesiredState,
             &[
                 RefundPiece(0),

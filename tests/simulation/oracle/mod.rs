@@ -429,7 +429,7 @@ pub fn check_harm(facts: &Facts, open: &[Issue]) -> Result<(), Violation> {
     }
 
     // The payout of a refund in doubt has to wait for the answer.
-    let is_waiting = question_about_duplicate(open).is_some();
+    let is_waiting = is_asked_about_duplicate(open);
     if books.is_money_untouched && !is_waiting && money::differs(facts, books) {
         return Err(Violation::MoneyNotBooked);
     }
@@ -555,9 +555,9 @@ fn has_manual_refund(shop: &Shop) -> bool {
     shop.refunds.iter().any(|refund| refund.by_hand.is_some())
 }
 
-fn question_about_duplicate(open: &[Issue]) -> Option<&Issue> {
+fn is_asked_about_duplicate(open: &[Issue]) -> bool {
     open.iter()
-        .find(|issue| issue.code == IssueCode::RefundMayBeDuplicate)
+        .any(|issue| issue.code == IssueCode::RefundMayBeDuplicate)
 }
 
 /// The units of a refund in doubt may stay on a delivery, if that is stopped or staff are told to
@@ -568,8 +568,9 @@ fn are_goods_stopped_for_answer(facts: &Facts, open: &[Issue]) -> bool {
         .as_ref()
         .is_some_and(|sale| !sale.goods.is_leaving());
 
-    question_about_duplicate(open)
-        .is_some_and(|question| is_stopped || question.text().contains("Stop the delivery"))
+    let is_told = |issue: &Issue| issue.text().contains("Stop the delivery");
+
+    is_asked_about_duplicate(open) && (is_stopped || open.iter().any(is_told))
 }
 
 /// No silence, and no false alarm.
