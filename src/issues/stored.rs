@@ -119,11 +119,10 @@ pub(super) fn insert(db: &mut Db, row: &IssueRow) -> Result<(), DbError> {
     Ok(())
 }
 
-/// Deletes a row, unless an operator has closed its issue since the row was read.
-/// Gives a row the text of an issue with the same code and subject.
+/// Gives a row the text of an issue with the same code and subject, if that has another remedy.
 pub(super) fn reword(db: &mut Db, row: &IssueRow, issue: &Issue) -> Result<(), DbError> {
-    let params = to_json(&issue.params);
-    if params != row.params {
+    if row.issue()?.params.detail != issue.params.detail {
+        let params = to_json(&issue.params);
         let stored = issues::table.find((&row.tenant_id, &row.issue_id));
         on_db!(db, |conn| diesel::update(stored)
             .set(issues::params.eq(&params))
@@ -132,6 +131,7 @@ pub(super) fn reword(db: &mut Db, row: &IssueRow, issue: &Issue) -> Result<(), D
     Ok(())
 }
 
+/// Deletes a row, unless an operator has closed its issue since the row was read.
 pub(super) fn delete(db: &mut Db, row: &IssueRow) -> Result<(), DbError> {
     let unchanged_row = issues::table
         .find((&row.tenant_id, &row.issue_id))

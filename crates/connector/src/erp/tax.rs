@@ -823,6 +823,9 @@ mod tests {
             ),
             (json!([syracuse]), &[1, 2], &["US:4=1"], "tax:4@o"),
             (json!([syracuse]), &[1, 2], &["4@o=9"], "tax:4@o"),
+            // Nor does a tax that another id has, or one whose name has another number.
+            (json!([twin]), &[1], &["4@s=1"], "tax:4@t"),
+            (json!([part("d", "NY State 2")]), &[1, 2], &[], "tax:4@d"),
             // Two parts never get one tax.
             (json!([state, syracuse]), &[1], &[], "tax:4@o"),
             (json!([state, twin]), &[1, 2], &[], "tax:4@t"),

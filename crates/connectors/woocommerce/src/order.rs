@@ -136,8 +136,9 @@ fn payment(shop: &Json, settings: &Settings) -> Value {
 fn item(line: &Line, shop: &Json, channel: &str) -> Value {
     let tax = |tax: &Tax| {
         let mut fields = json!({ "rate": tax.rate.map(|rate| rate.to_string()), "amount": tax.amount.to_string() });
+        let alike = line.taxes.iter().filter(|other| other.rate == tax.rate);
         if let Some(id) = &tax.id
-            && let Some(label) = tax_rates::regional_label(shop, id)
+            && let Some(label) = tax_rates::regional_label(shop, id, alike.count() > 1)
         {
             fields["rateId"] = tax_rates::rate_id(channel, id).into();
             fields["label"] = label.into();

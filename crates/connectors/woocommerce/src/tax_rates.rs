@@ -12,18 +12,19 @@ pub(super) fn rate_id(channel: &str, id: &str) -> String {
     format!("{channel}#{id}")
 }
 
-/// The label of the order's rate with this id, if that rate is regional.
+/// The label of the order's rate with this id, if that rate is regional. `has_twin` says that its
+/// line has another tax with the same percentage, which makes it regional too.
 ///
 /// An order doesn't state a rate's region. Its code joins the country, the state, the label and the
 /// priority with hyphens, and drops those that are empty: `US-NY-STATE TAX-1`.
-pub(super) fn regional_label(order: &Json, id: &str) -> Option<String> {
+pub(super) fn regional_label(order: &Json, id: &str, has_twin: bool) -> Option<String> {
     let mut rates = list(order, "tax_lines").into_iter();
     let rate = rates.find(|rate| id_in(rate, "rate_id").as_deref() == Some(id))?;
 
     let label = text(rate, "label")?;
     let hyphens = |text: &str| text.matches('-').count();
     let has_state = hyphens(rate.text("rate_code")?) >= hyphens(&label) + 3;
-    has_state.then(|| label.into_owned())
+    (has_state || has_twin).then(|| label.into_owned())
 }
 
 /// What lines can be charged under the rates that the shop's API lists. Rates of one class add up
@@ -85,8 +86,9 @@ mod tests {
             let order = json!({"tax_lines": [{"rate_id": 7, "rate_code": code, "label": label}]});
             let order = model::json::parse(order.to_string().as_bytes()).unwrap();
 
-            let found = regional_label(&order, "7");
+            let found = regional_label(&order, "7", false);
             assert_eq!(found.as_deref(), is_regional.then_some(label), "{code}");
+            assert_eq!(regional_label(&order, "7", true).as_deref(), Some(label));
         }
     }
 }

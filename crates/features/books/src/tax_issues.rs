@@ -231,8 +231,9 @@ pub(super) fn issue_of_flaw(kind: DocumentKind, flaw: &Flaw, ledger: &Ledger) ->
             "exemption-address",
             format!(
                 "{draft}: its tax '{tax}' belongs to no fiscal position that covers the delivery \
-                 address. If the sale is tax-free for that reason, post the draft yourself. \
-                 Otherwise, ask your accountant how to invoice it."
+                 address. If such orders are tax-free, add that tax to a fiscal position for their \
+                 country or postcode range, then choose Check again. Otherwise, ask your accountant \
+                 how to invoice it."
             ),
         ),
         Flaw::UnclearPosition => (

@@ -105,6 +105,24 @@ impl<'a> Seller<'a> {
         )
     }
 
+    /// An order that was imported without the ids of its rates doesn't look edited once they are
+    /// read, and its line keeps its tax through a real edit.
+    async fn edit_order_without_ids(&mut self) {
+        self.order_with(("US", "NY"), &[(ALBANY.0, "", None)]).await;
+        let messages = self.shop.world.count("outbox");
+
+        let rate = &mut self.shop.order["tax_lines"][0];
+        (rate["label"], rate["rate_code"]) = (json!(ALBANY.1), json!("US-NY-ALBANY COUNTY-2"));
+        self.shop.save().await;
+        assert_eq!(self.shop.world.count("outbox"), messages);
+
+        self.shop.move_to("1 Other Street").await;
+        self.shop.settle().await;
+        self.deliver().await;
+        assert_eq!(self.booked(), "posted paid 121000: 400000/NY State 4%");
+        self.shop.expect_agreement();
+    }
+
     /// Each issue asks for one tax that is still missing, and names an order that waits for it.
     async fn sell_tax_free(&mut self) {
         let mut waiting = Vec::new();
@@ -140,7 +158,7 @@ fn an_ordinary_month_in_new_york() {
     prove_within(Duration::from_hours(1), Dialect::Postgres, async |world| {
         let mut seller = Seller::in_new_york(&world);
         assert_snapshot!(seller.check_with_shop(), @"
-        shop 'woocommerce/sk': some orders to US would wait: which tax is the shop's 'Local tax' of 4 %? Create one with that name in the ERP, or choose one: --tax 4@woocommerce/sk#3=[id] ('NY State 4%'), --tax 4@woocommerce/sk#3=[id] ('Albany County 4%'), --tax 4@woocommerce/sk#3=[id] ('4%')
+        shop 'woocommerce/sk': some orders to US would wait: which tax is the shop's 'Local tax' of 4 %? Create one in the ERP, and choose it with --tax '4@woocommerce/sk#3=TAX', or choose one of these: --tax 4@woocommerce/sk#3=[id] ('4%'), --tax 4@woocommerce/sk#3=[id] ('NY State 4%'), --tax 4@woocommerce/sk#3=[id] ('Albany County 4%')
         shop 'woocommerce/sk': orders are tax-free outside the regions of its rates, and their invoices need a tax of 0 %; run 'erp change' with --tax US:0=TAX for other regions and --tax EXPORT:0=TAX for other countries
         shop 'woocommerce/sk': payments by cheque aren't booked, which is right if they reach Odoo with a bank statement; otherwise run 'erp change' with an option such as --journal cheque=JOURNAL
         ");
@@ -181,6 +199,7 @@ fn an_ordinary_month_in_new_york() {
             ]
         );
 
+        seller.edit_order_without_ids().await;
         seller.sell_tax_free().await;
         assert_eq!(world.count("issues WHERE state = 'open'"), 0);
     });

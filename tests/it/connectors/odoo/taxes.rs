@@ -109,6 +109,7 @@ impl Behaviour for Chart {
             "taxes" => json!([
                 rate(1, ["", ""], "19.0000", "TVA"), rate(2, ["DE", ""], "7.0000", "USt"), rate(3, ["CH", ""], "0.0000", "None"),
                 rate(4, ["US", "NY"], "21.0000", "State"), rate(5, ["US", "NJ"], "21.0000", "Tax"),
+                rate(6, ["US", "PA"], "21.0000", "State"),
             ]),
             "payment_gateways" => json!([
                 {"id": "card", "enabled": true}, {"id": "bacs", "enabled": true}, {"id": "cod", "enabled": false},
@@ -185,7 +186,7 @@ async fn a_line_gets_its_products_tax_as_the_automatic_position_maps_it() {
         ("FR+", "WORKSHOP 19", "19% S in 1"),
         ("DE+", "MUG 0, WORKSHOP 0", "0% EU G, 0% EU S in 3"),
         ("CH", "WORKSHOP 0, COURSE 0", "0% EX S, 0% EXEMPT S in 5"),
-        // Shipping whose own tax doesn't fit follows the goods.
+        // Shipping follows the goods.
         ("FR", "WORKSHOP 19, SHIP 19", "19% S, 19% S in 1"),
         ("CH", "MUG 0, SHIP 0", "0% EX G, 0% EX G in 5"),
         // A domestic tax doesn't pass through another country's position.
@@ -217,6 +218,12 @@ async fn a_choice_selects_the_position_in_which_the_product_decides() {
         (json!({"FR:19": 15}), "FR", "MUG 19", "19% G in 1"),
         (json!({"EU:0": 31}), "DE+", "WORKSHOP 0", "0% EU S in 3"),
         (json!({"FR:0": 33}), "FR", "COURSE 0", "0% EXEMPT S in 1"),
+        (
+            json!({"FR:0": 33}),
+            "FR",
+            "COURSE 0, SHIP 0",
+            "0% EXEMPT S, 0% EXEMPT S in 1",
+        ),
         // Below the threshold of the One Stop Shop.
         (
             json!({"19": 14}),
@@ -291,7 +298,8 @@ async fn the_check_tries_the_rates_and_the_payment_methods_of_a_shop(world: Worl
         .collect();
     assert_snapshot!(of_shop.join("\n"), @"
     shop 'woocommerce/sk': some orders to DE would wait: the ERP has no sales tax of 7 %; create it there
-    shop 'woocommerce/sk': some orders to US would wait: which tax is the shop's 'Tax' of 21 %? Create one with that name in the ERP, or choose one: --tax 21@woocommerce/sk#5=21 ('State 21%'), --tax 21@woocommerce/sk#5=22 ('County 21%')
+    shop 'woocommerce/sk': some orders to US would wait: which tax is the shop's 'Tax' of 21 %? Create one in the ERP, and choose it with --tax '21@woocommerce/sk#5=TAX', or choose one of these: --tax 21@woocommerce/sk#5=21 ('State 21%'), --tax 21@woocommerce/sk#5=22 ('County 21%')
+    shop 'woocommerce/sk': several regional rates, such as 21@woocommerce/sk#4 and 21@woocommerce/sk#6, would be booked as 'State 21%'; if they're owed to different authorities, run 'erp change' with an option such as --tax '21@woocommerce/sk#6=TAX'
     shop 'woocommerce/sk': payments by bacs aren't booked, which is right if they reach Odoo with a bank statement; otherwise run 'erp change' with an option such as --journal bacs=JOURNAL
     ");
 }

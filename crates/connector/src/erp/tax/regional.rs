@@ -3,6 +3,7 @@
 //! that is chosen for that id, or else the one that is named like the shop's label.
 
 use ledger::tax::is_in_eu;
+use model::money::exact;
 use model::order::OrderLine;
 use rust_decimal::Decimal;
 
@@ -11,6 +12,7 @@ use crate::Failure;
 use crate::erp::mapping::Source;
 use crate::erp::options::Named;
 use crate::outcome::FailureKind;
+use crate::source::rate_id_in;
 
 /// One of the taxes that a line is charged.
 struct Part<'a> {
@@ -70,10 +72,15 @@ impl<'a> TaxResolver<'a> {
         parts.collect()
     }
 
+    fn choices_by_id(&self, rate: Decimal) -> impl Iterator<Item = &'a Named> {
+        self.choices.iter().filter(move |Named(name, _)| {
+            rate_id_in(name).is_some_and(|id| is_named(name, None, &[rate], Some(id)))
+        })
+    }
+
     fn choice_for(&self, part: &Part<'_>) -> Option<&'a Named> {
-        let id = part.id?;
-        let mut choices = self.choices.iter();
-        choices.find(|Named(name, _)| is_named(name, None, &[part.rate], Some(id)))
+        let mut choices = self.choices_by_id(part.rate);
+        choices.find(|Named(name, _)| rate_id_in(name) == part.id)
     }
 
     /// Whether the rate of a part could lead to the tax of another region.
@@ -81,7 +88,8 @@ impl<'a> TaxResolver<'a> {
         if part.id.is_none() {
             return false;
         }
-        if self.choice_for(part).is_some() {
+        // Once one id has a choice, the rate no longer stands for any.
+        if self.choices_by_id(part.rate).next().is_some() {
             return true;
         }
 
@@ -97,7 +105,7 @@ impl<'a> TaxResolver<'a> {
             Some(chosen) => matching.iter().any(|other| {
                 other.id != chosen.id
                     && other.included == chosen.included
-                    && !words(&other.name).is_empty()
+                    && !words(&other.name, part.rate).is_empty()
             }),
             None => matching.len() > 1,
         }
@@ -108,9 +116,16 @@ impl<'a> TaxResolver<'a> {
             return configured(self.taxes, choice).map_err(|detail| unmapped(part, detail));
         }
 
-        let label = words(part.label);
+        // Two rates can have one label, so a tax that is chosen for one isn't offered to the other.
+        let is_taken = |tax: &Tax| {
+            let mut choices = self.choices_by_id(part.rate);
+            choices.any(|Named(_, id)| i64::from(*id) == tax.id)
+        };
+        let label = words(part.label, part.rate);
         let mut named_alike = with_rates(self.taxes, &[part.rate]);
-        named_alike.retain(|tax| !label.is_empty() && words(&tax.name) == label);
+        named_alike.retain(|tax| {
+            !label.is_empty() && words(&tax.name, part.rate) == label && !is_taken(tax)
+        });
         match named_alike[..] {
             [only] => Ok(only),
             _ => Err(self.ask(part, &[])),
@@ -126,17 +141,17 @@ impl<'a> TaxResolver<'a> {
             .map(|tax| tax.as_option(&key_of(part)))
             .collect();
 
-        let rate = part.rate;
-        let mut detail = match part.label {
-            "" => {
-                format!("which tax is the shop's regional tax of {rate} %? Create one in the ERP")
-            }
-            label => format!(
-                "which tax is the shop's '{label}' of {rate} %? Create one with that name in the ERP"
-            ),
+        let (rate, key) = (part.rate, key_of(part));
+        let tax = match part.label {
+            "" => "regional tax".to_owned(),
+            label => format!("'{label}'"),
         };
+        let mut detail = format!(
+            "which tax is the shop's {tax} of {rate} %? Create one in the ERP, and choose it with \
+             --tax '{key}=TAX'"
+        );
         if !options.is_empty() {
-            detail = format!("{detail}, or choose one: {}", options.join(", "));
+            detail = format!("{detail}, or choose one of these: {}", options.join(", "));
         }
         unmapped(part, detail)
     }
@@ -158,10 +173,11 @@ fn unmapped(part: &Part<'_>, detail: String) -> Failure {
     }
 }
 
-/// A name without its case, its punctuation and its rate.
-fn words(name: &str) -> Vec<String> {
-    name.split(|character: char| !character.is_alphanumeric())
-        .filter(|word| word.contains(char::is_alphabetic))
+/// A name without its case, its punctuation and its rate. Other numbers stay, as in "District 2".
+fn words(name: &str, rate: Decimal) -> Vec<String> {
+    name.split(|character: char| !character.is_alphanumeric() && character != '.')
+        .map(|word| word.trim_matches('.'))
+        .filter(|word| !word.is_empty() && exact(word) != Some(rate))
         .map(str::to_lowercase)
         .collect()
 }

@@ -93,11 +93,13 @@ impl<'a> LineTaxes<'a> {
             (taxes.len() == 1).then_some(taxes)
         };
 
-        // Shipping, fees and discounts follow the goods if nothing else decides.
-        let is_open = otherwise.is_none() && (self.is_tax_free || !wanted.rate.is_zero());
-        let follows_goods = is_open && line.kind != LineKind::Product;
-        fitting(&mut own.iter())
-            .or_else(|| fitting(&mut self.of_goods.iter().filter(|_| follows_goods)))
+        // Shipping, fees and discounts follow the goods, if those have one tax of their rate.
+        let follows_goods = matches!(
+            line.kind,
+            LineKind::Shipping | LineKind::Fee | LineKind::Discount
+        ) && (self.is_tax_free || !wanted.rate.is_zero());
+        fitting(&mut self.of_goods.iter().filter(|_| follows_goods))
+            .or_else(|| fitting(&mut own.iter()))
             .map_or(by_rate, Ok)
     }
 

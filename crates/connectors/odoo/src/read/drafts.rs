@@ -42,18 +42,17 @@ pub(super) async fn check(
     let mut rules = AccountRules::fetch(session).await?;
     let mut suspects = Vec::new();
     for draft in drafts {
-        let mut at_destination = None;
-        if let Some(place) = &draft.destination
-            && !session.options.seller_charges_no_tax
-            && exempt_rows(draft).next().is_some()
-        {
-            at_destination = Some(rules.positions.at(&session.api, place).await?);
+        let (mut exempt, mut unfit) = exemptions(session, &rules, draft).await?;
+        if unfit.is_some() {
+            // Staff may just have changed a fiscal position.
+            let fresh = session.fresh();
+            let rules = AccountRules::fetch(&fresh).await?;
+            (exempt, unfit) = exemptions(&fresh, &rules, draft).await?;
         }
-        let at_destination = at_destination.as_ref();
 
         let findings = DraftFindings {
-            exempt: exempt_supply(draft, &rules.positions, at_destination, session.options),
-            unfit_exemption: at_destination.and_then(|there| unfit_exemption(draft, &rules, there)),
+            exempt,
+            unfit_exemption: unfit,
             has_unclear_position: has_unclear_position(draft, &rules.positions),
             lacks_exchange_rate: match draft.currency_at_par {
                 Some(currency) => exchange_rate::is_missing(session, currency).await?,
@@ -134,6 +133,27 @@ fn has_unclear_position(draft: &OdooDocument, positions: &Positions) -> bool {
     let is_taxed = rates.any(|rates| !rates.is_empty());
 
     is_taxed && positions.with_taxes(&taxes).len() > 1 && positions.of_taxes(&taxes).is_none()
+}
+
+/// A draft's [`exempt_supply`] and its [`unfit_exemption`].
+async fn exemptions(
+    session: &Session<'_>,
+    rules: &AccountRules<'_>,
+    draft: &OdooDocument,
+) -> Result<(Option<ExemptSupply>, Option<String>), Failure> {
+    let mut at_destination = None;
+    if let Some(place) = &draft.destination
+        && !session.options.seller_charges_no_tax
+        && exempt_rows(draft).next().is_some()
+    {
+        at_destination = Some(rules.positions.at(&session.api, place).await?);
+    }
+    let at_destination = at_destination.as_ref();
+
+    Ok((
+        exempt_supply(draft, &rules.positions, at_destination, session.options),
+        at_destination.and_then(|there| unfit_exemption(draft, rules, there)),
+    ))
 }
 
 /// The rows whose tax is one of 0 %.

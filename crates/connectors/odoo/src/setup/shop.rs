@@ -6,7 +6,7 @@ use std::collections::btree_map::Entry;
 use connector::Failure;
 use connector::erp::tax::tax_free_scopes;
 use connector::shop::{ChargedTaxes, Checkout};
-use ledger::tax::restated;
+use ledger::tax::{country, is_in_eu, restated};
 use model::body::Body;
 use model::order::Order;
 use serde_json::json;
@@ -31,7 +31,7 @@ pub(crate) async fn advice_for_shop(
     if advice.len() > MAX_RATES {
         let more = advice.split_off(MAX_RATES).len();
         advice.push(format!(
-            "more rates lack a tax ({more}); the next check lists them"
+            "more rates need a look ({more}); the next check lists them"
         ));
     }
     advice
@@ -43,13 +43,14 @@ pub(crate) async fn advice_for_shop(
     Ok(advice)
 }
 
-/// One line for each rate for which Odoo has no tax, or several.
+/// One line for each rate for which Odoo has no tax or several, and for each tax that regions share.
 async fn open_rates(
     session: &Session<'_>,
     all: &[ChargedTaxes],
     home: Option<&str>,
 ) -> Result<Vec<String>, Failure> {
     let mut catalogues = BTreeMap::new();
+    let mut by_tax: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut advice = Vec::new();
 
     for charged in all {
@@ -72,9 +73,46 @@ async fn open_rates(
             if !advice.contains(&line) {
                 advice.push(line);
             }
+        } else if let Some((key, tax)) = unchosen_regional(&order, catalogue, session.options) {
+            by_tax.entry(tax).or_default().push(key);
+        }
+    }
+
+    for (tax, keys) in by_tax {
+        if let [first, second, ..] = &keys[..] {
+            advice.push(format!(
+                "several regional rates, such as {first} and {second}, would be booked as '{tax}'; if \
+                 they're owed to different authorities, run 'erp change' with an option such as \
+                 --tax '{second}=TAX'"
+            ));
         }
     }
     Ok(advice)
+}
+
+/// If the last tax of an order's line is regional and has no choice: the key of such a choice, and
+/// the name of the tax that it gets instead.
+fn unchosen_regional(
+    order: &Order,
+    catalogue: &Catalogue,
+    options: &Options,
+) -> Option<(String, String)> {
+    let line = order.items.first()?;
+    let charged = line.taxes.last()?;
+    let key = format!(
+        "{}@{}",
+        charged.rate?.normalize(),
+        charged.rate_id.as_ref()?
+    );
+
+    let is_chosen = options.sales.taxes.iter().any(|choice| choice.0 == key);
+    if is_chosen || country(order).is_some_and(is_in_eu) {
+        return None;
+    }
+    let taxes = LineTaxes::new(order, catalogue, options)
+        .of_line(line)
+        .ok()?;
+    Some((key, taxes.last()?.name.clone()))
 }
 
 /// Why the line of an order would get no tax, whichever domestic tax its product has.
