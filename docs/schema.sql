@@ -536,6 +536,7 @@ CREATE TABLE shops (
     has_shipped_on_hold    BOOLEAN NOT NULL DEFAULT false,
     first_day_zone         TEXT NOT NULL DEFAULT 'UTC',
     accepted_senders       TEXT NOT NULL DEFAULT '',
+    erp_payments_after     TIMESTAMP,
     PRIMARY KEY (tenant_id, channel),
     FOREIGN KEY (key_hash) REFERENCES api_keys(key_hash),
     FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)

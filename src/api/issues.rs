@@ -150,7 +150,8 @@ struct View {
     /// What happened and what to do next. If a message couldn't be delivered, this is the reason
     /// that the receiver gave, if any.
     detail: String,
-    /// The allowed values of `answer`. Empty unless the issue is a question.
+    /// The allowed values of `answer`. Empty unless the issue is a question, or offers to record
+    /// a payment.
     answers: Vec<&'static str>,
     /// The order ID, or `null` if the service has no such order.
     #[schema(required)]
@@ -351,7 +352,12 @@ fn view_of_stored(stored: StoredIssue) -> View {
         code: code.as_str(),
         since: db::rfc3339(stored.since),
         detail: stored.issue.text(),
-        answers: code.answers().iter().map(|one| one.as_str()).collect(),
+        answers: stored
+            .issue
+            .answers()
+            .iter()
+            .map(|one| one.as_str())
+            .collect(),
         channel: stored.channel,
         external_order_id: stored.external_order_id,
         external_order_number: stored.summary.number,

@@ -79,6 +79,8 @@ impl Reportable for CreatePayment {
     ///
     /// A cancelled order takes the payment even without a reference. It cannot be a retry under a
     /// new key, because the inbox reports only an order's first payment.
+    ///
+    /// After a payment from the ERP, one with a transaction ID may be a second charge.
     fn record(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let (order, payment) = self.0.lock_order(tx)?;
         let new = NewPayment(payment);
@@ -86,8 +88,14 @@ impl Reportable for CreatePayment {
         new.reject_duplicate(tx, &order)?;
 
         let payment_id = new_payment_id();
-        let event = LedgerEvent::Paid(payment_id.clone(), new.0.clone());
-        let update = Update::new(tx.db, &tx.request.tenant_id, &order, event)?;
+        let ledger = stored_ledger::load(tx.db, &tx.request.tenant_id, &order)?;
+        let has_transaction = new.0.reference != order.external_order_id;
+        let event = if ledger.is_paid_in_erp() && has_transaction {
+            LedgerEvent::Overpaid(payment_id.clone(), new.0.clone())
+        } else {
+            LedgerEvent::Paid(payment_id.clone(), new.0.clone())
+        };
+        let update = Update::of_ledger(tx.db, &tx.request.tenant_id, &order, ledger, event)?;
 
         new.store(tx, &order, payment_id, &update)
     }

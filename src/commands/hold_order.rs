@@ -15,7 +15,8 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::idempotency::tx::Tx;
 use crate::issues::of_erp;
-use crate::orders::{Update, decision};
+use crate::orders::{Update, decision, lifecycle};
+use crate::outbox::Kind;
 use crate::problem::{Code, Problem};
 
 const NO_HOLDS: &str = "The ERP connection doesn't support holds.";
@@ -68,6 +69,11 @@ impl Reportable for HoldOrder {
         let event = LedgerEvent::Held(self.on_hold);
         let update = Update::new(tx.db, &tx.request.tenant_id, &order, event)?;
         check_message_limit(tx, &order)?;
+
+        // The shop knows of the payment, and a dead letter would hold up its later messages.
+        if update.before().awaits_shop() {
+            lifecycle::withdraw_notification(tx, &order, Kind::PaidAtErp)?;
+        }
 
         let has_message = update.apply(tx.db, cause(tx))?;
         Ok(order_output(self.order_id, update.status(), has_message))

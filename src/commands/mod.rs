@@ -41,6 +41,7 @@ pub mod if_unchanged;
 pub mod key_expiry;
 pub mod limits;
 pub(crate) mod named_order;
+pub mod paid_at_erp;
 pub mod pause_connection;
 pub(crate) mod precondition;
 pub mod put_order;

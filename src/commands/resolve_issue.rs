@@ -20,7 +20,9 @@ use crate::issues::{
 };
 use crate::orders::rows::order::{self, Change, OrderRow};
 use crate::orders::rows::order_check;
-use crate::orders::{Update, booked_by_hand, decision, erase, questions, review, stored_ledger};
+use crate::orders::{
+    Update, booked_by_hand, decision, erase, paid_in_erp, questions, review, stored_ledger,
+};
 use crate::problem::{Code, Links, Problem};
 
 /// The name of the issue's id, in the path and in the response.
@@ -326,6 +328,7 @@ impl ResolveIssue {
             }
             Some(update) => {
                 update.store_correction(tx.db, author(tx))?;
+                paid_in_erp::store(tx.db, author(tx), &order, update.event())?;
                 update.apply(tx.db, cause(tx))?
             }
             None => {

@@ -478,6 +478,7 @@ diesel::table! {
         poll_failures -> Integer,
         removed_at -> Nullable<Timestamp>,
         refunds_compared_until -> Nullable<Text>,
+        erp_payments_after -> Nullable<Timestamp>,
         has_shipped_on_hold -> Bool,
         first_day_zone -> Text,
         accepted_senders -> Text,

@@ -627,13 +627,13 @@ issue_codes! {
         flags: &[Flag::MayReturnMoney],
     }
 
-    /// The order's total was raised after its payment, and the rest is unpaid.
+    /// The order's total was raised after its payment, or too little was booked in the ERP.
     PaymentDue = "payment_due" {
         owner: Owner::Ledger,
         closing: Closing::Permanent,
         urgency: Urgency::Alert,
         heading: heading::PAYMENT,
-        problem: "The order total increased after payment, and the difference is unpaid{amount}.",
+        problem: "The order total exceeds its payments, and the difference is unpaid{amount}.",
         advice: "Collect the remaining balance and record it as a further payment. If you choose \
                  Done instead, the order can ship unpaid.",
         next_step: Some(NextStep::Form(OrderForm::FurtherPayment)),

@@ -4,7 +4,7 @@
 //! A question is an [`IssueCode`] that has [answers](IssueCode::answers). Only an answer closes it,
 //! and *Done* does not. [`crate::orders::questions`] says what each answer does to the order.
 
-use super::IssueCode;
+use super::{Issue, IssueCode};
 
 model::token_enum! {
     /// What an operator can answer. The texts appear in the API, so they can never change.
@@ -25,6 +25,8 @@ model::token_enum! {
         Twice = "twice",
         /// The excess payment only repeats an earlier one, and is taken back.
         OnlyOnce = "only_once",
+        /// The money that the ERP has is the customer's payment for the order.
+        RecordPayment = "record_payment",
         /// The refund is for pieces that the customer has received, so the rest still ships.
         Shipped = "shipped",
         /// The refund is for pieces that have not left, and they are not shipped.
@@ -58,6 +60,7 @@ impl Answer {
             Answer::SameMoney => "The same money",
             Answer::Twice => "It arrived twice",
             Answer::OnlyOnce => "Only once: withdraw this payment",
+            Answer::RecordPayment => "Record this payment",
             Answer::Shipped => "For delivered goods: ship the rest",
             Answer::Unshipped => "For goods that haven't shipped",
             Answer::Goods => "For the goods",
@@ -69,6 +72,23 @@ impl Answer {
             Answer::ShipsFromErp => "No, it doesn't mean shipped",
             Answer::Approve => "Approve these prices",
         }
+    }
+}
+
+impl Issue {
+    /// Whether it offers to record money that the ERP has for an order which waits for its payment.
+    #[must_use]
+    pub fn offers_payment(&self) -> bool {
+        self.code == IssueCode::PaymentDiffers && self.params.amount.is_some()
+    }
+
+    /// The answers that this issue takes. One that isn't a question can also be closed without.
+    #[must_use]
+    pub fn answers(&self) -> &'static [Answer] {
+        if self.offers_payment() {
+            return &[Answer::RecordPayment];
+        }
+        self.code.answers()
     }
 }
 

@@ -53,7 +53,7 @@ impl StoredIssue {
             IssueResolution::Accept if !code.is_difference() => {
                 Some("This issue is not a difference between the shop and the ERP.")
             }
-            IssueResolution::Answer(answer) if !code.answers().contains(&answer) => {
+            IssueResolution::Answer(answer) if !self.issue.answers().contains(&answer) => {
                 Some("That isn't one of this issue's answers.")
             }
             _ => None,

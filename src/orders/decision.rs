@@ -12,7 +12,7 @@ use model::order::diff::{self, ChangedField, OrderChange};
 use rust_decimal::Decimal;
 
 use super::money_issues::{self, NEVER_CAME};
-use super::{duplicate_payment, legacy, unrecorded_money};
+use super::{duplicate_payment, legacy, paid_in_erp, unrecorded_money};
 use crate::issues::{
     Choice, Issue, IssueCode, IssueList, IssueState, NextStep, OrderForm, SALES_ORDER,
 };
@@ -63,6 +63,7 @@ impl OrderDecision {
         }
         check_repayment(issues, event, after);
         duplicate_payment::on_event(issues, event, before);
+        paid_in_erp::on_event(issues, event);
         unrecorded_money::on_event(issues, event, &after.order().currency);
         money_issues::end_payout_by_hand(issues, event, before);
         money_issues::on_event(issues, event, after);
@@ -152,6 +153,7 @@ fn own_message(
 
         // These events matter to the ERP only if they change whether the order may ship.
         LedgerEvent::Held(_)
+        | LedgerEvent::PaidInErp(..)
         | LedgerEvent::UnderpaymentAccepted
         | LedgerEvent::RefundReturned(..)
         | LedgerEvent::State(_)

@@ -14,6 +14,7 @@ pub mod history;
 mod legacy;
 pub mod lifecycle;
 pub mod money_issues;
+pub mod paid_in_erp;
 pub mod progress;
 pub mod questions;
 pub(crate) mod rejected;

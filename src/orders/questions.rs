@@ -4,7 +4,7 @@
 use ledger::{Ledger, LedgerEvent, RefundedGoods, UnclearRefund};
 use model::refund::ReturnedVia;
 
-use super::duplicate_payment;
+use super::{duplicate_payment, paid_in_erp};
 use crate::issues::{Answer, Issue, IssueCode, IssueList};
 
 /// The event that an operator causes by giving this answer. `None` if the answer leaves the ledger
@@ -25,6 +25,7 @@ pub fn event_of_answer(question: &Issue, answer: Answer) -> Option<LedgerEvent> 
             Some(refund_returned(question, ReturnedVia::NotAtAll))
         }
         Answer::OnlyOnce => duplicate_payment::reversal(question),
+        Answer::RecordPayment => paid_in_erp::offered_by(question),
         Answer::NeverReturned
         | Answer::SeparateMoney
         | Answer::Twice

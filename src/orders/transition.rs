@@ -13,7 +13,7 @@ use ledger::{LedgerEvent, StateEvent};
 use super::rows::order::{self, CancelledBy, Change, FIRST_VERSION, OrderRow};
 use super::{Update, decision, erase, lifecycle, progress, restate};
 use crate::connections::connection::Destination;
-use crate::connections::connectors;
+use crate::connections::{connectors, shop};
 use crate::db::{self, Db, DbError};
 use crate::id::{MessageId, OperationId, OrderId, TenantId};
 use crate::idempotency::Retention;
@@ -117,6 +117,13 @@ pub(crate) fn apply(
             Kind::Mail => {
                 let status = mail_status(status);
                 mail::set_status(order.db, tenant_id, transition.message_id, status, now)?;
+                FollowUp::None
+            }
+            // The goods wait for the shop's order, and a shop that needed no change sends no webhook.
+            Kind::PaidAtErp => {
+                if transition.state == State::Delivered {
+                    shop::request_fetch(order.db, tenant_id, transition.order)?;
+                }
                 FollowUp::None
             }
             Kind::Shipped
@@ -249,6 +256,7 @@ fn rejection_code(kind: Kind) -> Code {
         // an operator abandons them.
         Kind::Shipped
         | Kind::Fulfilled
+        | Kind::PaidAtErp
         | Kind::CancelledAtErp
         | Kind::RejectedByErp
         | Kind::OperationUpdated

@@ -12,7 +12,7 @@ use ledger::{Ledger, LedgerEvent, LedgerRejection, OrderState, StateEvent, compa
 use super::decision::{self, OrderDecision};
 use super::rows::order::{self, OrderRow, Status};
 use super::rows::{Author, correction, order_check};
-use super::{restate, stored_ledger};
+use super::{paid_in_erp, restate, stored_ledger};
 use crate::connections::connectors;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
@@ -244,6 +244,10 @@ impl<'a> Update<'a> {
         stored_ledger::save_splits(db, self.tenant_id, self.row, &self.before, after)?;
         self.save_replaced_skus(db)?;
 
+        if after.is_to_be_marked_paid() && !self.before.is_to_be_marked_paid() {
+            paid_in_erp::announce(db, self.tenant_id, self.row, now)?;
+        }
+
         of_erp::update(db, self.tenant_id, self.row, |issues| {
             let (before, version) = (&self.before, self.row.version);
             self.decision
@@ -295,6 +299,10 @@ fn problem_of(rejection: LedgerRejection, event: &LedgerEvent, row: &OrderRow) -
                 "Only {} {currency} of the order's total is unpaid.",
                 unpaid.normalize()
             ),
+        ),
+        LedgerRejection::NotAwaited => (
+            Code::OrderClosed,
+            "The order is no longer waiting for this payment.".to_owned(),
         ),
         LedgerRejection::RefundTooHigh(refundable) => (
             Code::RefundTooHigh,

@@ -500,6 +500,7 @@ pub(crate) fn enqueue_shop_notification(
     let kind = match message {
         ShopMessage::Shipped { .. } | ShopMessage::TrackingChanged { .. } => Kind::Shipped,
         ShopMessage::Fulfilled => Kind::Fulfilled,
+        ShopMessage::Paid => Kind::PaidAtErp,
         ShopMessage::Cancelled { .. } => Kind::CancelledAtErp,
         ShopMessage::Rejected { .. } => Kind::RejectedByErp,
     };

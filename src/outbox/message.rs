@@ -61,6 +61,8 @@ pub enum Kind {
     Shipped,
     /// To the shop: nothing is left to ship, although there is no new shipment.
     Fulfilled,
+    /// To the shop: the ERP has the payment that the order waits for.
+    PaidAtErp,
     /// To the shop: the order was cancelled in the ERP, or by an operator.
     CancelledAtErp,
     /// To the shop: the ERP has rejected the order.
@@ -83,6 +85,7 @@ impl Kind {
                 Kind::Mail,
                 Kind::Shipped,
                 Kind::Fulfilled,
+                Kind::PaidAtErp,
                 Kind::CancelledAtErp,
                 Kind::RejectedByErp,
                 Kind::OperationUpdated,
@@ -98,6 +101,7 @@ impl Kind {
             Kind::Mail
             | Kind::Shipped
             | Kind::Fulfilled
+            | Kind::PaidAtErp
             | Kind::CancelledAtErp
             | Kind::RejectedByErp
             | Kind::OperationUpdated => false,
@@ -130,6 +134,7 @@ impl Kind {
             Kind::Mail => "message.requested",
             Kind::Shipped => "order.shipped",
             Kind::Fulfilled => "order.fulfilled",
+            Kind::PaidAtErp => "order.paid_at_erp",
             Kind::CancelledAtErp => "order.cancelled_at_erp",
             Kind::RejectedByErp => "order.rejected",
             Kind::OperationUpdated => "operation.updated",
@@ -149,6 +154,7 @@ impl Kind {
             self,
             Kind::Shipped
                 | Kind::Fulfilled
+                | Kind::PaidAtErp
                 | Kind::CancelledAtErp
                 | Kind::RejectedByErp
                 | Kind::OperationUpdated

@@ -25,6 +25,7 @@ mod shop;
 mod staff;
 mod stock;
 mod tenant;
+mod transfers;
 mod upgrade;
 mod variable;
 mod wording;

@@ -18,6 +18,7 @@ mod discount;
 mod event;
 mod goods;
 mod legacy;
+mod paid_in_erp;
 mod payment_status;
 mod repeat;
 mod reversal;

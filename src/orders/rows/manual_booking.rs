@@ -41,7 +41,7 @@ pub struct ManualBooking {
     /// What was booked.
     pub kind: ManualKind,
     /// Which of the shop's refunds it is about: the subject that its issue had. Empty for the
-    /// payment, because a shop reports only one.
+    /// shop's payment, because a shop reports only one.
     pub subject: String,
     /// An exact decimal. `None` if the service could not read the amount.
     pub amount: Option<String>,

@@ -15,7 +15,7 @@ const OPEN_ITEMS: &str = "account_move_line WHERE parent_state = 'posted' AND am
     AND account_id IN (SELECT id FROM account_account WHERE account_type = 'asset_receivable')";
 
 impl<'a> Shop<'a> {
-    fn with_bookkeeping(world: &'a World) -> Self {
+    pub fn with_bookkeeping(world: &'a World) -> Self {
         let shop = Shop::open(world);
         shop.tenant.keep_books();
         shop
@@ -30,7 +30,7 @@ impl<'a> Shop<'a> {
     }
 
     /// The id of the customer who gets the newest sale's invoice.
-    fn customer(&self) -> i64 {
+    pub fn customer(&self) -> i64 {
         self.tenant.odoo.id(
             "res_partner WHERE id = (SELECT commercial_partner_id FROM res_partner WHERE id = \
              (SELECT partner_invoice_id FROM sale_order ORDER BY id DESC LIMIT 1))",
@@ -38,7 +38,7 @@ impl<'a> Shop<'a> {
     }
 
     /// Staff post a payment on the account of that customer.
-    fn book_on_customer(&self, mut payment: Value) {
+    pub fn book_on_customer(&self, mut payment: Value) {
         payment["partner_id"] = json!(self.customer());
         self.tenant.create("account.payment", &payment);
         self.tenant.press("account.payment", "action_post");
@@ -53,7 +53,7 @@ impl<'a> Shop<'a> {
         )
     }
 
-    fn open_items(&self) -> Vec<String> {
+    pub fn open_items(&self) -> Vec<String> {
         self.tenant
             .odoo
             .lines("round(amount_residual, 2)", OPEN_ITEMS)

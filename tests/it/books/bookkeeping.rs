@@ -246,7 +246,7 @@ impl<'a> PaidOrder<'a> {
     }
 }
 
-struct ErpWithSale(Sale);
+pub struct ErpWithSale(pub Sale);
 
 #[async_trait]
 impl Gateway for ErpWithSale {
@@ -294,12 +294,12 @@ fn booking(origin: MoneyOrigin, amount: i32) -> MoneyBooking {
     }
 }
 
-fn by_staff(amount: i32) -> MoneyBooking {
+pub fn by_staff(amount: i32) -> MoneyBooking {
     booking(MoneyOrigin::Staff { label: None }, amount)
 }
 
 /// A booking on the order's customer that names no sale.
-fn unassigned(amount: i32) -> UnassignedMoney {
+pub fn unassigned(amount: i32) -> UnassignedMoney {
     UnassignedMoney {
         number: "BNK/9".to_owned(),
         day: None,

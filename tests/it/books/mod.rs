@@ -1,5 +1,5 @@
 //! The books: checks against the ERP, bookkeeping and reconciliation.
 
-mod bookkeeping;
+pub mod bookkeeping;
 mod checks;
 mod reconcile;

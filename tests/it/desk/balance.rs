@@ -159,7 +159,7 @@ async fn a_further_payment_is_recorded_once_and_releases_the_goods(world: World)
     Payment due
     ");
     let page = fixture.page().await;
-    assert_snapshot!(html::text(&page, "#state .notice"), @"This order is blocked from shipping: its total increased after payment, and the balance is unpaid.");
+    assert_snapshot!(html::text(&page, "#state .notice"), @"This order is blocked from shipping: its total exceeds its payments, and the balance is unpaid.");
     assert_snapshot!(html::text(&page, ".totals div"), @"
     Subtotal | 50.00 EUR
     Total | 50.00 EUR
@@ -818,7 +818,7 @@ async fn an_order_that_has_shipped_is_not_offered_to_ship_unpaid(world: World) {
 
     let page = fixture.page().await;
     assert_snapshot!(html::text(&page, ".issue-text p"), @"
-    The order total increased after payment, and the difference is unpaid (20.00 EUR).
+    The order total exceeds its payments, and the difference is unpaid (20.00 EUR).
     The goods have already shipped. Collect the remaining balance and record it as a further payment. If you aren't going to collect it, choose Done. Its sales order in the ERP is SANDBOX-1F01DA37.
     Record a further payment
     ");

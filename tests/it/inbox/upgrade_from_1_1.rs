@@ -117,6 +117,17 @@ async fn goods_in_a_custom_status_keep_waiting_and_get_an_issue(dialect: Dialect
 }
 
 #[db_test]
+async fn an_upgraded_shop_remembers_from_when_transfers_release_orders(dialect: Dialect) {
+    let waiting = json!({"status": "on-hold", "payment_method": "cheque", "date_paid_gmt": null});
+    let database = upgrade_quietly(dialect, waiting, WAITING).await;
+
+    assert_eq!(
+        database.count("shops WHERE erp_payments_after > created_at"),
+        1
+    );
+}
+
+#[db_test]
 async fn a_method_that_never_matched_releases_nothing(dialect: Dialect) {
     let waiting = json!({"status": "on-hold", "payment_method": "cheque", "date_paid_gmt": null});
     let sql = format!(r#"{WAITING}; UPDATE shops SET settings = '{{"shipUnpaid":["Cheque"]}}'"#);

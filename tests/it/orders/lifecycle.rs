@@ -780,6 +780,7 @@ impl ErpCase {
             payments: Vec::new(),
             payouts: Vec::new(),
             attributed: Vec::new(),
+            transfers: None,
             last: None,
         }
     }

@@ -244,6 +244,7 @@ impl Service {
             payments: self.payments.clone(),
             payouts: self.booking_options(&sale, last).payouts,
             attributed: self.attributed_money(&sale),
+            transfers: None,
             last: last.cloned(),
         };
 
@@ -256,6 +257,7 @@ impl Service {
                 }
                 Action::Return(returns) => LedgerEvent::Returned(returns),
                 Action::Fulfil => LedgerEvent::Fulfilled,
+                Action::RecordPayment(amount, at) => LedgerEvent::PaidInErp(amount, at),
                 Action::Cancel => LedgerEvent::State(StateEvent::CancelledInErp),
                 Action::Track(..) => unreachable!("parcels have no tracking numbers"),
                 Action::Raise(_) => unreachable!("every parcel is recorded"),

@@ -36,6 +36,8 @@ pub trait ShopGateway: Send + Sync {
 pub enum Subject {
     /// A parcel, or the end of shipping. Sent twice, it may notify the customer twice.
     Shipping,
+    /// A payment that the ERP has.
+    Payment,
     /// The cancellation of the order.
     Cancellation,
     /// The ERP's rejection of the order. Sent twice, it may notify the customer twice.
@@ -63,6 +65,8 @@ pub enum ShopMessage {
     },
     /// Nothing is left to ship, although there is no new shipment.
     Fulfilled,
+    /// The ERP has the payment that the order waits for. It's queued only for a shop's API.
+    Paid,
     /// The order was cancelled in the ERP, or by an operator.
     Cancelled {
         /// What had shipped by then.
@@ -98,7 +102,7 @@ impl ShopMessage {
                 ));
             }
             ShopMessage::Rejected { reason } => fields.push(("reason", reason.as_str().into())),
-            ShopMessage::Fulfilled | ShopMessage::Cancelled { .. } => {}
+            ShopMessage::Fulfilled | ShopMessage::Paid | ShopMessage::Cancelled { .. } => {}
         }
         fields
     }
@@ -106,6 +110,9 @@ impl ShopMessage {
     /// Reads a stored payload. `None` if it is unreadable, or was erased.
     #[must_use]
     pub fn read(subject: Subject, payload: &Json) -> Option<ShopMessage> {
+        if subject == Subject::Payment {
+            return Some(ShopMessage::Paid);
+        }
         if subject == Subject::Rejection {
             let reason = payload.text("reason")?.to_owned();
             return Some(ShopMessage::Rejected { reason });
@@ -146,7 +153,9 @@ impl ShopMessage {
                 Some(*fulfilment)
             }
             ShopMessage::Fulfilled => Some(Fulfilment::Shipped),
-            ShopMessage::TrackingChanged { .. } | ShopMessage::Rejected { .. } => None,
+            ShopMessage::TrackingChanged { .. }
+            | ShopMessage::Paid
+            | ShopMessage::Rejected { .. } => None,
         }
     }
 }

@@ -82,6 +82,8 @@ pub struct Snapshot {
     pub total: Option<(Decimal, Currency)>,
     /// The payment, once the order is paid. It has no amount, because shops report none.
     pub payment: Option<ShopPayment>,
+    /// The provider's ID of the latest attempt to pay. An unpaid order can have one too.
+    pub transaction_id: Option<String>,
     /// The ids of the refunds, oldest first.
     pub refund_ids: Vec<String>,
     /// The same refunds without lines. `None` if one of them is unreadable.
@@ -116,6 +118,7 @@ impl Default for Snapshot {
             fewer_decimals: None,
             total: None,
             payment: None,
+            transaction_id: None,
             refund_ids: Vec::new(),
             refunds: Some(Vec::new()),
             summary: Summary::default(),

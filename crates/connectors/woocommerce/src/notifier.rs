@@ -1,11 +1,12 @@
-//! Sends shipments and cancellations to a shop. Its API has no idempotency keys, so every attempt
-//! first reads what the shop has, and writes only what is missing.
+//! Sends shipments, payments and cancellations to a shop. Its API has no idempotency keys, so every
+//! attempt first reads what the shop has, and writes only what is missing.
 
 use std::time::Duration;
 
 use async_trait::async_trait;
 use connector::erp::Verification;
 use connector::http::{Client, Peer, nothing_changed, retry_after};
+use connector::outcome::shortened;
 use connector::shop::{Fulfilment, KEY_IN_URL, ShopGateway, ShopMessage, ShopOutgoing, Subject};
 use connector::{Access, Failure, Receipt, Settings};
 use model::json::Json;
@@ -15,6 +16,7 @@ use serde_json::{Value, json};
 use crate::auth::{self, ApiKey};
 use crate::order::is_blank;
 use crate::parcel::{self, ShownIn, Write};
+use crate::read::{list, text};
 use crate::{api, snapshot};
 
 /// The response size limit in bytes: a large order, or all its notes.
@@ -103,6 +105,14 @@ impl Notifier {
         })
     }
 
+    /// Reads the order of a message, and returns it with its path.
+    async fn order_of(&self, message: &ShopOutgoing) -> Result<(String, Json), Failure> {
+        let path = api::one(order_id(message)?);
+        let order = self.get(&path, message.now).await?;
+        check_identity(&order, message)?;
+        Ok((path, order))
+    }
+
     /// Returns the base path, and the writes that the shop still needs for this message.
     async fn missing_writes(
         &self,
@@ -117,10 +127,12 @@ impl Notifier {
             }) => (shipment, replaced_tracking_number.as_deref()),
             // An order that is finished without a new parcel only has to be completed.
             Some(ShopMessage::Fulfilled) => return Ok((api::one(order_id), Vec::new())),
+            Some(ShopMessage::Paid) => {
+                let (path, order) = self.order_of(message).await?;
+                return Ok((path, confirmation(&order)?));
+            }
             Some(ShopMessage::Cancelled { fulfilment }) => {
-                let path = api::one(order_id);
-                let order = self.get(&path, message.now).await?;
-                check_identity(&order, message)?;
+                let (path, order) = self.order_of(message).await?;
                 return Ok((path, cancellation(&order, *fulfilment)?));
             }
             // The message was queued while the shop was still connected by a webhook.
@@ -181,9 +193,13 @@ impl Notifier {
                 .request(method, &format!("{path}{rest}"), body, message.now)
                 .await?;
             let written = written.ok_or_else(not_woocommerce)?;
-            if message.subject == Subject::Cancellation
-                && written.text("status") != Some("cancelled")
-            {
+            let is_unchanged = match message.subject {
+                Subject::Cancellation => written.text("status") != Some("cancelled"),
+                // A plugin may substitute a custom status, which is fine.
+                Subject::Payment => awaits_payment(&written),
+                _ => false,
+            };
+            if is_unchanged {
                 return Err(not_saved());
             }
             // Each plugin responds to a DELETE in its own way, and so does a firewall.
@@ -328,6 +344,54 @@ fn blank_order() -> Failure {
         detail: "the shop shows the order without its key and its customer".to_owned(),
         retry_after: None,
     }
+}
+
+/// The writes that mark the shop's order as paid: none if it is paid already, or isn't to ship.
+///
+/// The status sets the date of payment. `set_paid` does nothing for an order that is on hold.
+fn confirmation(order: &Json) -> Result<Vec<Write>, Failure> {
+    if is_blank(order) {
+        return Err(blank_order());
+    }
+    if awaits_payment(order) {
+        let status = if has_only_downloads(order) {
+            "completed"
+        } else {
+            "processing"
+        };
+        let body = json!({ "status": status });
+        return Ok(vec![("POST", String::new(), Some(body))]);
+    }
+
+    match order.text("status").unwrap_or_default() {
+        "processing" | "completed" | "cancelled" | "refunded" | "trash" | snapshot::PRE_ORDERED => {
+            Ok(Vec::new())
+        }
+        status if has_payment_date(order) && status != snapshot::PARTIALLY_PAID => Ok(Vec::new()),
+        status => Err(Failure::Rejected(format!(
+            "the ERP has the order's payment, but the order has the status '{}' in the shop; set \
+             it to Processing there when its goods may ship",
+            shortened(status)
+        ))),
+    }
+}
+
+/// Such an order gets its date of payment only when it's completed. WooCommerce also says that a
+/// deleted product needs no processing, but its line has the product ID 0.
+fn has_only_downloads(order: &Json) -> bool {
+    let has_product = |line: &Json| text(line, "product_id").is_some_and(|id| id != "0");
+
+    order.get("needs_processing") == Some(&Json::Bool(false))
+        && list(order, "line_items").into_iter().all(has_product)
+}
+
+fn awaits_payment(order: &Json) -> bool {
+    let status = order.text("status");
+    matches!(status, Some("on-hold" | "pending" | "failed")) && !has_payment_date(order)
+}
+
+fn has_payment_date(order: &Json) -> bool {
+    text(order, "date_paid_gmt").is_some()
 }
 
 /// The writes that cancel the shop's order: none if it is cancelled already.

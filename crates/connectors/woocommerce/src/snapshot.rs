@@ -23,7 +23,10 @@ const MAX_ENTRIES: usize = 2_000;
 const DEFERRED_METHODS: [&str; 3] = ["bacs", "cheque", "cod"];
 
 /// The status of an order whose products aren't released yet, in WooCommerce Pre-Orders.
-const PRE_ORDERED: &str = "pre-ordered";
+pub(super) const PRE_ORDERED: &str = "pre-ordered";
+
+/// The status of an order whose deposit is paid, and whose total is the whole price.
+pub(super) const PARTIALLY_PAID: &str = "partially-paid";
 
 /// How marketplace plugins begin the `created_via` of a sub-order.
 const MARKETPLACES: [&str; 4] = ["dokan", "wcmp", "mvx", "yith_wcmv"];
@@ -66,7 +69,7 @@ pub(super) fn parse(payload: &str, channel: &str, settings: &Settings) -> Result
         on_hold: matches!(status.as_ref(), "on-hold" | "pending" | PRE_ORDERED),
         ships_unpaid: ships_unpaid(&body, &status, settings),
         // With `partial-payment`, the total is only the deposit, and the balance is another order.
-        awaits_balance: status == "partially-paid",
+        awaits_balance: status == PARTIALLY_PAID,
         stock_deducted: stock::is_deducted(&body),
         identity: identity(&body),
         created_at: instant(&body, "date_created_gmt"),
@@ -91,6 +94,7 @@ pub(super) fn parse(payload: &str, channel: &str, settings: &Settings) -> Result
             .as_ref()
             .map(|totals| (totals.gross, totals.currency)),
         payment: payment(&body, &order_id),
+        transaction_id: text(&body, "transaction_id").map(String::from),
         refund_ids: refunds
             .iter()
             .map(|refund| id(refund).unwrap_or_default())

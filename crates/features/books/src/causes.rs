@@ -13,13 +13,17 @@ use ledger::sale::{
     SaleDocument, SaleMoney, StatementStatus,
 };
 use ledger::{DocumentKind, Ledger};
+use model::money::Currency;
+use model::time::Timestamp;
 use order_service::issues::{Issue, IssueList, NextStep, OrderForm};
 use order_service::orders::money_issues::format_money;
 use rust_decimal::Decimal;
 
 use crate::advice::{CHARGED_BACK, and_list, named};
 use crate::checks::plan::SaleFacts;
+use crate::differences::state_unassigned_money;
 use crate::reconcile::lost_money::{list_money, to_resend};
+use crate::transfer::Transfer;
 
 /// An issue lists at most this many of the ERP's payments, which leaves room for its advice.
 const MAX_LISTED_ENTRIES: usize = 4;
@@ -48,6 +52,8 @@ enum Remedy {
     /// The same, unless staff cancelled the payment because its money is gone.
     RestorePayment,
     EnterRefundInShop,
+    /// An operator records a payment of this amount and date.
+    RecordPayment(Decimal, Currency, Timestamp),
     /// An administrator runs `erp reconcile --fix`.
     Resend,
 }
@@ -79,6 +85,7 @@ impl Causes {
 
         // If two causes explain the same difference, the first one counts.
         let found = [
+            records.transfer(),
             records.lost_money(issues),
             records.refund_only_in_erp(),
             records.deleted_refund(),
@@ -107,9 +114,13 @@ impl Causes {
 
     /// A sentence that lists the ERP's payments, for a difference whose cause is unknown.
     pub(crate) fn state_entries(&self) -> Option<String> {
-        let is_listed = (1..=MAX_LISTED_ENTRIES).contains(&self.entries.len());
-        is_listed.then(|| format!("The ERP has {}.", and_list(&self.entries)))
+        state_entries(&self.entries)
     }
+}
+
+fn state_entries(entries: &[String]) -> Option<String> {
+    let is_listed = (1..=MAX_LISTED_ENTRIES).contains(&entries.len());
+    is_listed.then(|| format!("The ERP has {}.", and_list(entries)))
 }
 
 impl Cause {
@@ -121,6 +132,9 @@ impl Cause {
             Remedy::CorrectErp => issue,
             Remedy::RestorePayment => issue.choices(&[CHARGED_BACK]).forms(&[OrderForm::Reversal]),
             Remedy::EnterRefundInShop => issue.next_step(NextStep::InShop),
+            Remedy::RecordPayment(amount, currency, at) => {
+                issue.amount(amount, currency).paid_at(at)
+            }
             Remedy::Resend => issue
                 .next_step(NextStep::AskAdministrator)
                 .hint("Run 'erp reconcile --fix' with a --since that includes this order's date"),
@@ -158,6 +172,21 @@ impl StaffEntry<'_> {
 }
 
 impl<'a> Records<'a> {
+    /// Money that staff have booked for an order which waits for its payment.
+    fn transfer(&self) -> Option<Cause> {
+        let transfer = Transfer::find(self.sale, self.facts, self.ledger, self.comparison)?;
+        let currency = Currency::from_code(&self.ledger.order().currency)?;
+
+        let mut entries = state_unassigned_money(self.comparison, self.ledger);
+        entries.extend(state_entries(&self.list_entries()));
+
+        Some(Cause {
+            explains: vec![DifferenceKind::NetPaid],
+            text: transfer.offer(&entries, self.ledger),
+            remedy: Remedy::RecordPayment(transfer.amount, currency, transfer.paid_at),
+        })
+    }
+
     /// Payments or refunds that `erp reconcile --fix` would send again.
     fn lost_money(&self, issues: &IssueList) -> Option<Cause> {
         let (payments, refunds) = to_resend(self.sale, self.facts, self.comparison, issues);

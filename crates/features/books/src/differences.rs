@@ -502,7 +502,7 @@ fn list_lost_invoices(comparison: &Comparison, ledger: &Ledger) -> String {
 }
 
 /// A sentence for each booking that counts for the order, although nothing ties it to the sale.
-fn state_unassigned_money(comparison: &Comparison, ledger: &Ledger) -> Vec<String> {
+pub(crate) fn state_unassigned_money(comparison: &Comparison, ledger: &Ledger) -> Vec<String> {
     let mut sentences = Vec::new();
 
     for booking in comparison.unassigned.iter().take(MAX_STATED_BOOKINGS) {

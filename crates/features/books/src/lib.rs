@@ -18,3 +18,4 @@ pub mod reconcile;
 pub mod shipped_from_shop;
 pub mod statement;
 mod tax_issues;
+pub mod transfer;

@@ -122,6 +122,7 @@ pub fn subject(kind: Kind) -> &'static str {
         Kind::Fulfilled => "the completion",
         Kind::Mail => "the email",
         Kind::Shipped => "the shipment",
+        Kind::PaidAtErp => "the payment confirmation",
         Kind::RejectedByErp => "the rejection",
         Kind::OperationUpdated => "the status update",
         Kind::Erp(MessageType::OrderCancelled) | Kind::CancelledAtErp => "the cancellation",
@@ -136,6 +137,7 @@ pub fn receiver(kind: Kind) -> &'static str {
         Kind::Mail => "the mail server",
         Kind::Shipped
         | Kind::Fulfilled
+        | Kind::PaidAtErp
         | Kind::CancelledAtErp
         | Kind::RejectedByErp
         | Kind::OperationUpdated => "the shop",
@@ -149,6 +151,7 @@ pub fn command(name: &str) -> &str {
         "orders.create" => "Order received",
         "orders.cancel" | "cancellations.create" => "Cancellation requested",
         "orders.cancelled" => "Cancelled in the ERP",
+        "orders.paid" => "Paid in the ERP",
         "orders.reopen" => "Reopened",
         "orders.put" | "orders.amend" => "Order changed",
         "orders.correct_address" => "Address corrected",

@@ -438,8 +438,11 @@ fn stop(ledger: &Ledger) -> Option<&'static str> {
         Stop::Cancelled => "a cancellation was requested, but the ERP declined it",
         Stop::Refunded => "it has been fully refunded",
         Stop::RefundInDoubt => "a refund of some of its goods may be a duplicate",
+        Stop::AwaitingPayment if ledger.is_to_be_marked_paid() => {
+            "it's paid, but the shop hasn't resumed it yet"
+        }
         Stop::AwaitingPayment => "it's awaiting payment",
-        Stop::Underpaid => "its total increased after payment, and the balance is unpaid",
+        Stop::Underpaid => "its total exceeds its payments, and the balance is unpaid",
         Stop::PaymentReversed => "a payment was reversed, so it's no longer paid in full",
         Stop::OnHold if ledger.awaits_payment_again() => "it's unpaid and on hold in the shop",
         Stop::OnHold => "it's on hold or marked as refunded in the shop",

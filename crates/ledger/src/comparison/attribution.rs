@@ -22,6 +22,10 @@ pub struct CustomerOrder {
     amounts: Vec<Decimal>,
     /// What the customer has yet to pay for it.
     unpaid: Decimal,
+    /// Whether a booking of that amount may be its payment.
+    expects_transfer: bool,
+    /// The numbers of the bookings that an operator has recorded as its payment.
+    recorded: Vec<String>,
 }
 
 impl CustomerOrder {
@@ -47,14 +51,37 @@ impl CustomerOrder {
             created_at,
             amounts,
             unpaid: (-ledger.balance().owed().unwrap_or_default()).max(Decimal::ZERO),
+            expects_transfer: false,
+            recorded: Vec::new(),
         }
+    }
+
+    /// Lets a booking of the unpaid amount count for the order.
+    pub fn expect_transfer(&mut self) {
+        self.expects_transfer = true;
+    }
+
+    /// Keeps the bookings that have counted for an order which was paid in the ERP. The customer's
+    /// next order of the same amount must not be paid with them too.
+    pub fn keep_transfers(&mut self, counted: &[AttributedMoney]) {
+        let received = counted.iter().filter(|one| one.amount > Decimal::ZERO);
+        self.recorded = received.map(|one| one.number.clone()).collect();
     }
 
     /// Whether a booking is on the order's customer, and has the amount of one of its payments or
     /// refunds. The direction does not matter, because a chargeback takes a payment's amount out.
     #[must_use]
     pub fn fits(&self, booking: &UnassignedMoney) -> bool {
-        booking.is_of_customer && self.amounts.contains(&booking.amount.abs())
+        booking.is_of_customer
+            && (self.awaits(booking) || self.amounts.contains(&booking.amount.abs()))
+    }
+
+    fn awaits(&self, booking: &UnassignedMoney) -> bool {
+        self.expects_transfer && booking.amount == self.unpaid
+    }
+
+    fn has_recorded(&self, booking: &UnassignedMoney) -> bool {
+        self.recorded.contains(&booking.number) && self.amounts.contains(&booking.amount)
     }
 
     fn is_newer_than(&self, other: &CustomerOrder) -> bool {
@@ -101,9 +128,17 @@ pub fn attribute(
             .filter(|other| booking.other_orders.contains(&other.reference))
             .collect();
 
+        if order.has_recorded(booking) {
+            rivals.clear();
+        } else if rivals.iter().any(|rival| rival.has_recorded(booking)) {
+            continue;
+        }
+
         // A customer who buys the same goods again transfers the same amount again. That money is
-        // for the order which is still unpaid.
-        if rivals.iter().any(|rival| rival.unpaid == booking.amount) {
+        // for an order which is still unpaid.
+        if order.awaits(booking) {
+            rivals.retain(|rival| rival.awaits(booking));
+        } else if rivals.iter().any(|rival| rival.unpaid == booking.amount) {
             continue;
         }
 

@@ -39,8 +39,8 @@ pub(super) struct Movement {
     pub(super) amount: Decimal,
     /// Whether the ERP must have it by now. Otherwise staff book it when they get to it.
     pub(super) is_due: bool,
-    /// Whether it is a refund or a reversal that the ERP has under its name, so that it cannot be
-    /// missing.
+    /// Whether it cannot be waiting for staff: a refund or a reversal that the ERP has under its
+    /// name, or a payment that was found there.
     is_booked_by_name: bool,
 }
 
@@ -80,7 +80,7 @@ pub(super) fn movements(
             name: BOOKED_BY_HAND.to_owned(),
             amount: paid_by_hand,
             is_due: false,
-            is_booked_by_name: false,
+            is_booked_by_name: ledger.is_paid_in_erp(),
         });
     }
 

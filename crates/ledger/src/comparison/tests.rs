@@ -403,6 +403,35 @@ fn a_transfer_for_an_unpaid_order_does_not_count_for_a_paid_one() {
     assert_eq!(attribute(&[booking(-100)], &[], &paid, &unpaid).len(), 1);
 }
 
+#[test]
+fn a_transfer_pays_only_one_of_two_orders_of_its_amount() {
+    let waiting = |reference, day| {
+        let mut order = Case::new("edit 8 1").customer_order(reference, day);
+        order.expect_transfer();
+        [order]
+    };
+    let transfer = [UnassignedMoney {
+        number: "U1".to_owned(),
+        day: None,
+        amount: 100.into(),
+        is_of_customer: true,
+        is_expense: false,
+        other_orders: vec!["old".to_owned(), "new".to_owned()],
+        journal: None,
+        statement: StatementStatus::Unconfirmed,
+    }];
+
+    let (old, new) = (waiting("old", 1), waiting("new", 2));
+    let counted = attribute(&transfer, &[], &new[0], &old);
+    assert_eq!(counted[0].also_fits, ["#old"]);
+    assert_eq!(attribute(&transfer, &[], &old[0], &new), []);
+
+    let mut paid = [Case::new("pay 100").customer_order("new", 2)];
+    paid[0].keep_transfers(&counted);
+    assert_eq!(attribute(&transfer, &[], &paid[0], &old).len(), 1);
+    assert_eq!(attribute(&transfer, &[], &old[0], &paid), []);
+}
+
 // An ERP that is restored from a backup.
 
 #[test]

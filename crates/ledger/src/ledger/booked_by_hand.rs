@@ -18,6 +18,8 @@ model::body! {
         counted: UnsignedDecimal<15, 6>,
         /// The part that is [paid ahead](Ledger::paid_ahead).
         ahead: UnsignedDecimal<15, 6>,
+        /// Whether it was [found in the ERP](Ledger::is_paid_in_erp), and not reported by the shop.
+        is_from_erp: bool = false,
     }
 }
 
@@ -102,6 +104,7 @@ impl Ledger {
             paid_at,
             counted,
             ahead: (amount - self.paid).max(Decimal::ZERO),
+            is_from_erp: false,
         });
 
         if self.state.is_cancelled() {

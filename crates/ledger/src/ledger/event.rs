@@ -25,6 +25,8 @@ pub enum LedgerEvent {
     /// Like [`LedgerEvent::Paid`], for a payment that is known to be new although it exceeds what
     /// is unpaid, such as a second charge. The customer is owed the excess.
     Overpaid(String, Payment),
+    /// Staff have booked this amount in the ERP, at this time, while the order waits for it.
+    PaidInErp(Decimal, Timestamp),
     /// This payment is taken back, in full or in part.
     PaymentReversed(ReversedPayment, Reversal),
     /// An operator says that the money of this payment has never come. An ERP that has the payment
@@ -73,6 +75,8 @@ pub enum LedgerRejection {
     CurrencyMismatch(String),
     /// The payment is too high, because only this much is unpaid.
     Overpayment(Decimal),
+    /// The order doesn't [wait for money in the ERP](Ledger::awaited_in_erp).
+    NotAwaited,
     /// The refund is too high, because only this much can still be refunded.
     RefundTooHigh(Decimal),
     /// The reversal is too high, because only this much of its payment is left.
@@ -100,6 +104,7 @@ impl Ledger {
             LedgerEvent::Amended(order) => next.amend(order)?,
             LedgerEvent::Paid(_, payment) => next.add_payment_that_fits(payment)?,
             LedgerEvent::Overpaid(_, payment) => next.add_payment(payment)?,
+            LedgerEvent::PaidInErp(amount, at) => next.add_erp_payment(*amount, *at)?,
             LedgerEvent::PaymentReversed(payment, reversal) => {
                 next.add_reversal(payment, reversal)?;
             }
@@ -118,7 +123,7 @@ impl Ledger {
                 line_id,
                 goods,
             } => next.assign_refund(refund_id, line_id, *goods)?,
-            LedgerEvent::Held(on_hold) => next.on_hold = *on_hold,
+            LedgerEvent::Held(on_hold) => next.set_hold(*on_hold),
             LedgerEvent::Shipped(shipment) => next.add_shipment(shipment),
             LedgerEvent::Fulfilled => next.fulfil()?,
             LedgerEvent::Returned(returns) => next.returns = Some(returns.clone()),
@@ -476,7 +481,7 @@ impl Ledger {
             self.was_paid_in_full = true;
         }
 
-        if is_paid || !self.order.waits_for_payment() {
+        if (is_paid && !self.awaits_shop()) || !self.order.waits_for_payment() {
             self.awaits_payment = false;
         }
 

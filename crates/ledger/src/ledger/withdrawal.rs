@@ -33,6 +33,11 @@ impl Ledger {
             return false;
         }
 
+        // The ERP has had the money, so its loss is a reversal.
+        if self.is_paid_in_erp() {
+            return false;
+        }
+
         // Money that has gone back, or is to go back, must have come first.
         let mut refunds = self.refunds.iter();
         let has_refunded_money = refunds.any(|entry| entry.split.waived < entry.refund.amount);

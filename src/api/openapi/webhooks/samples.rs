@@ -39,7 +39,7 @@ pub(super) fn event(event_type: &str) -> Option<Value> {
             operation["erp"]["reference"] = json!("web/1001");
             json!({"externalOrderId": "1001", "idempotencyKey": KEY, "operation": operation})
         }
-        Kind::Mail => return None,
+        Kind::Mail | Kind::PaidAtErp => return None,
     };
 
     body["type"] = json!(event_type);

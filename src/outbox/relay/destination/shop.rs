@@ -79,6 +79,7 @@ impl ToShop {
 
 fn subject(kind: Kind) -> Subject {
     match kind {
+        Kind::PaidAtErp => Subject::Payment,
         Kind::CancelledAtErp => Subject::Cancellation,
         Kind::RejectedByErp => Subject::Rejection,
         Kind::OperationUpdated => Subject::Result,

@@ -26,6 +26,7 @@ fn every_outgoing_event_type_is_documented() {
     let is_webhook = |kind: &Kind| match kind {
         Kind::Erp(MessageType::ShippedFromShop) => false,
         Kind::Erp(message_type) => *message_type != MessageType::BookkeepingDue,
+        Kind::PaidAtErp => false,
         other => other.is_for_shop(),
     };
     let sent = Kind::known()

@@ -24,6 +24,7 @@ use support::world::{TENANT, World};
 
 mod rejections;
 mod results;
+mod transfers;
 mod woocommerce;
 
 const KEY: (&str, &str) = ("ORDERS_SECRET_WOO_API", "ck:cs_of_the_shop");

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use connector::erp::bookkeeping::Bookkeeping;
-use connector::erp::{Capabilities, Notice};
+use connector::erp::{Capabilities, Notice, time_zone};
 use ledger::Ledger;
 use ledger::booking::{BookingOptions, NextBooking, next_booking, withholds_invoice};
 use ledger::comparison::{
@@ -25,7 +25,7 @@ use order_service::orders::rows::order::{self, OrderRow};
 use order_service::orders::rows::order_check::subject::{self, Subject};
 use order_service::orders::rows::order_check::{self, Check, PAYMENT, STAFF, Verdict};
 use order_service::orders::rows::payment::{PaymentRow, without_withdrawn};
-use order_service::orders::stored_ledger;
+use order_service::orders::{paid_in_erp, stored_ledger};
 use rust_decimal::Decimal;
 
 use super::plan::{self, SaleFacts};
@@ -36,6 +36,7 @@ use crate::differences;
 use crate::shipped_from_shop::{self, GRACE, NOT_VALIDATED, Step, Validation};
 use crate::statement::erp_side::ErpSide;
 use crate::statement::rows::store_erp_side;
+use crate::transfer::TransferFacts;
 
 /// What we had stored about a sale, just after reading it.
 pub struct Ours {
@@ -136,12 +137,23 @@ impl Ours {
 
         let mut payouts = Vec::new();
         let mut attributed = Vec::new();
+        let mut transfers = None;
         if let Some(sale) = sale {
             let options =
                 booking_options(bookkeeping.as_ref(), &ledger, sale, last.as_ref(), read_at);
             payouts = options.payouts;
 
-            let order = customer_order(&row, &ledger, &payments);
+            if may_have_transfer(erp, &ledger, sale, &issues) {
+                transfers = transfer_facts(db, erp, &row)?;
+            }
+
+            let mut order = customer_order(&row, &ledger, &payments);
+            if transfers.is_some() && ledger.paid().is_zero() {
+                order.expect_transfer();
+            }
+            if let Some(last) = last.as_ref().filter(|_| ledger.is_paid_in_erp()) {
+                order.keep_transfers(&last.unassigned);
+            }
             attributed = attributed_money(db, tenant_id, &order, sale)?;
         }
 
@@ -164,6 +176,7 @@ impl Ours {
             payments,
             payouts,
             attributed,
+            transfers,
             last,
         };
 
@@ -639,6 +652,42 @@ fn booking_options(
     }
 }
 
+/// Whether the sale has money that could be the payment which its order waits for.
+fn may_have_transfer(
+    erp: &Connection,
+    ledger: &Ledger,
+    sale: &Sale,
+    issues: &[(Issue, IssueState)],
+) -> bool {
+    let mut money = sale.money.iter();
+    let has_money = money.any(|money| !money.bookings.is_empty() || !money.unassigned.is_empty());
+
+    // Such money is the shop's payment, which closing that issue records.
+    let mut issues = issues.iter();
+    let is_left_to_operator = issues.any(|(issue, _)| issue.code.is_unrecorded_payment());
+
+    // Any other ERP releases its goods only with the message of a payment, which isn't sent.
+    has_money
+        && ledger.awaited_in_erp().is_some()
+        && !is_left_to_operator
+        && connectors::capabilities_of(erp).can_stop_goods()
+}
+
+/// `None` if the order's shop can't be told of a transfer.
+fn transfer_facts(
+    db: &mut Db,
+    erp: &Connection,
+    order: &OrderRow,
+) -> Result<Option<TransferFacts>, DbError> {
+    let shop = paid_in_erp::writable_shop(db, &erp.tenant_id, order)?;
+
+    Ok(shop.map(|shop| TransferFacts {
+        zone: time_zone::of_options(&erp.options).unwrap_or_default(),
+        imported_at: order.created_at,
+        upgraded_at: shop.upgraded_at,
+    }))
+}
+
 /// The payments of an order that the service sends to the ERP, oldest first.
 fn recorded_payments(rows: &[PaymentRow]) -> Result<Vec<RecordedPayment>, DbError> {
     let mut payments = Vec::new();
@@ -693,7 +742,15 @@ fn attributed_money(
         let ledger = stored_ledger::load_without_goods(db, tenant_id, &row)?;
         let rows = stored_ledger::standing_payments(db, tenant_id, &row.order_id, &ledger)?;
         let payments = recorded_payments(&rows)?;
-        others.push(customer_order(&row, &ledger, &payments));
+
+        let mut other = customer_order(&row, &ledger, &payments);
+        if ledger.is_paid_in_erp() {
+            let last = order_check::of_order(db, tenant_id, &row.order_id)?.comparison;
+            other.keep_transfers(&last.map_or_default(|last| last.unassigned));
+        } else if ledger.awaited_in_erp().is_some() {
+            other.expect_transfer();
+        }
+        others.push(other);
     }
 
     Ok(attribute(

@@ -13,6 +13,7 @@ use order_service::commands::cancelled_at_erp::CancelledAtErp;
 use order_service::commands::create_shipment::CreateShipment;
 use order_service::commands::from_shop::FromErp;
 use order_service::commands::fulfil_order::FulfilOrder;
+use order_service::commands::paid_at_erp::{BookedPayment, PaidAtErp};
 use order_service::commands::track_shipment::TrackShipment;
 use order_service::commands::{Command, CommandRequest};
 use order_service::connections::connection::Connection;
@@ -130,6 +131,18 @@ impl Performer<'_> {
             }
             Action::Raise(issue) => Ok(Some(issue)),
             Action::Compare(_) => Ok(None),
+            Action::RecordPayment(amount, paid_at) => {
+                let name = format!("{order_id}:paid-{}", order.version);
+                let request = CommandRequest {
+                    body: BookedPayment { amount, paid_at }
+                        .to_json()
+                        .to_string()
+                        .into(),
+                    ..about_order(order_id)
+                };
+                self.submit::<PaidAtErp>(&name, request).await?;
+                Ok(None)
+            }
             Action::Cancel => {
                 let name = format!("{order_id}:cancelled{}", reopening_suffix(order));
                 self.submit::<CancelledAtErp>(&name, about_order(order_id))

@@ -11,10 +11,13 @@ use ledger::comparison::{
 use ledger::sale::{MatchedLine, Sale, SaleLine, SaleShipment, Unreported, is_other_sale};
 use ledger::{Fulfilment, Ledger, LedgerEvent, Returns, StateEvent};
 use model::order::OrderLine;
+use model::time::Timestamp;
 use order_service::id::OrderId;
 use order_service::issues::{Issue, IssueCode, IssueList};
 use order_service::orders::rows::shipment::{self, Shipment, ShippedLine, Tracking};
 use rust_decimal::Decimal;
+
+use crate::transfer::{Transfer, TransferFacts};
 
 /// An order accepts no more shipments than this.
 const MAX_SHIPMENTS: usize = 100;
@@ -48,6 +51,8 @@ pub struct SaleFacts {
     pub payouts: Vec<String>,
     /// The sale's unassigned bookings that count for this order.
     pub attributed: Vec<AttributedMoney>,
+    /// Present if money that staff have booked can count as the order's payment.
+    pub transfers: Option<TransferFacts>,
     /// The order's previous comparison.
     pub last: Option<Comparison>,
 }
@@ -74,6 +79,8 @@ pub enum Action {
     Return(Returns),
     /// Record that nothing is left to ship.
     Fulfil,
+    /// Record that this amount was paid at this time, and tell the shop.
+    RecordPayment(Decimal, Timestamp),
     /// Cancel the order, here and in the shop.
     Cancel,
     /// The order has this issue.
@@ -570,7 +577,19 @@ impl Planner<'_> {
             last: self.facts.last.as_ref(),
         };
 
-        let comparison = compare(&self.ledger, self.sale, &context);
+        let mut comparison = compare(&self.ledger, self.sale, &context);
+
+        if let Some(transfer) = Transfer::find(self.sale, self.facts, &self.ledger, &comparison)
+            && transfer.is_certain
+            && let Transfer {
+                amount, paid_at, ..
+            } = transfer
+            && let Ok(paid) = self.ledger.apply(&LedgerEvent::PaidInErp(amount, paid_at))
+        {
+            self.actions.push(Action::RecordPayment(amount, paid_at));
+            comparison = compare(&paid, self.sale, &context);
+        }
+
         self.actions.push(Action::Compare(Box::new(comparison)));
     }
 

@@ -14,6 +14,7 @@ use model::time::is_impossible;
 use order_service::db::{Db, DbError, Timestamp};
 use order_service::id::TenantId;
 use order_service::orders::rows::correction::RefundReturn;
+use order_service::orders::rows::manual_booking::{self, ManualKind, ManualRow};
 use order_service::orders::rows::order::{self, OrderRow};
 use order_service::orders::rows::{correction, refund};
 use order_service::orders::stored_ledger;
@@ -376,6 +377,18 @@ fn money(
     let method = entries
         .first()
         .map_or_else(of_order, |first| first.method.clone());
+
+    // A transfer that came in parts has a row for each. The ledger has only the first one's date.
+    if ledger.is_paid_in_erp() {
+        for ManualRow { booking, .. } in manual_booking::of_order(db, tenant_id, row)? {
+            if booking.kind == ManualKind::Payment
+                && let Some(amount) = booking.amount_in(&row.currency)
+            {
+                by_hand -= amount;
+                entries.push(entry(booking.at, amount, method.clone()));
+            }
+        }
+    }
 
     let paid_by_hand_at = ledger.paid_by_hand_at().unwrap_or(ordered_at);
     entries.push(entry(paid_by_hand_at, by_hand, method.clone()));

@@ -57,6 +57,7 @@ pub fn read(
             Kind::Mail => None,
             Kind::Shipped
             | Kind::Fulfilled
+            | Kind::PaidAtErp
             | Kind::CancelledAtErp
             | Kind::RejectedByErp
             | Kind::OperationUpdated => Some(
@@ -233,6 +234,7 @@ impl DeadLetterView {
             Kind::Mail => "the mail server's log",
             Kind::Shipped
             | Kind::Fulfilled
+            | Kind::PaidAtErp
             | Kind::CancelledAtErp
             | Kind::RejectedByErp
             | Kind::OperationUpdated => "the shop",

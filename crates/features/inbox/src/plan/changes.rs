@@ -215,7 +215,8 @@ impl<'a> InboxPlanner<'a> {
         // or if the recorded payment was lower by a refund that we have not stored.
         let has_payment_to_record =
             self.facts.current.payment.is_some() && ours.ledger.paid().is_zero();
-        let hold_matters = ours.ledger.awaits_payment() && !has_payment_to_record;
+        let hold_matters =
+            ours.ledger.awaits_payment() && !has_payment_to_record && !ours.ledger.awaits_shop();
 
         let mut differences = diff::between(old, new);
         differences.retain(|difference| match difference.field {

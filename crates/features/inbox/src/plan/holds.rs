@@ -152,9 +152,13 @@ impl InboxPlanner<'_> {
         self.submit_hold(InboxCommand::Hold(ours.version), true);
     }
 
-    /// Ends the hold of our order, if there is no reason for it any more.
+    /// Ends the hold of our order, if there is no reason for it any more. That includes the wait of
+    /// an order that was paid in the ERP.
     pub(super) fn end_hold_if_due(&mut self, ours: &OurOrder) {
-        if self.follows_holds(ours) && !self.should_be_on_hold(ours) && ours.ledger.on_hold() {
+        let is_resumed = ours.ledger.awaits_shop() && !self.keeps_waiting(ours);
+        let can_end = ours.ledger.on_hold() || is_resumed;
+
+        if self.follows_holds(ours) && !self.should_be_on_hold(ours) && can_end {
             self.submit_hold(InboxCommand::Release(ours.version), false);
         }
     }

@@ -8,7 +8,7 @@ use order_service::db;
 use order_service::issues::{Issue, IssueCode, IssueState};
 use order_service::problem::Code;
 use rust_decimal::Decimal;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::refunds::PendingRefunds;
 use super::{InboxCommand, InboxPlanner, OurOrder};
@@ -32,6 +32,26 @@ struct PaymentToRecord<'a> {
 }
 
 impl PaymentToRecord<'_> {
+    /// The body of `payments.create`.
+    fn body(&self, ours: &OurOrder) -> Value {
+        let payment = self.payment;
+        let mut body = json!({
+            "orderId": ours.order_id,
+            "amount": self.amount.to_string(),
+            "currency": self.currency.code(),
+            "method": payment.method,
+            "reference": payment.reference,
+            "paidAt": db::rfc3339(payment.paid_at),
+        });
+
+        // Without this field the order would count as partly paid, and nobody would ask for the
+        // rest. Other payments lack the field, so that they keep their fingerprint.
+        if self.is_raised_since {
+            body["inFull"] = json!(true);
+        }
+        body
+    }
+
     fn issue(&self, code: IssueCode) -> Issue {
         Issue::new(code)
             .amount(self.amount, self.currency)
@@ -45,6 +65,9 @@ impl InboxPlanner<'_> {
     /// Shops report no amount, so it is the order's total less the refunds before the payment. An
     /// order costs 100, and 20 are refunded before the bank transfer arrives: the payment is 80.
     pub(super) fn plan_payment(&mut self, ours: &OurOrder, refunds: &PendingRefunds) {
+        if ours.ledger.is_paid_in_erp() {
+            self.plan_second_payment(ours);
+        }
         if !ours.ledger.paid().is_zero() {
             return;
         }
@@ -97,6 +120,34 @@ impl InboxPlanner<'_> {
         self.submit_payment(ours, &to_record);
     }
 
+    /// Records a new transaction of an order that was paid in the ERP, because the customer may have
+    /// paid twice. Without a transaction ID, or with that of an earlier attempt, the shop only repeats
+    /// what it was told.
+    fn plan_second_payment(&mut self, ours: &OurOrder) {
+        let current = &self.facts.current;
+        let (Some(payment), Some((total, currency))) = (&current.payment, current.total) else {
+            return;
+        };
+
+        let previous = self.facts.previous.as_ref();
+        let is_new = previous.is_some_and(|one| one.transaction_id != current.transaction_id);
+        let has_transaction = payment.reference != self.facts.event.external_order_id;
+        let amount = total - self.refunded_before(ours, payment);
+        if !is_new || !has_transaction || amount <= Decimal::ZERO {
+            return;
+        }
+
+        let to_record = PaymentToRecord {
+            payment,
+            amount,
+            currency,
+            is_raised_since: false,
+        };
+
+        // It's rejected as a duplicate if the order has it already.
+        self.submit(InboxCommand::Pay, &to_record.body(ours));
+    }
+
     /// The payment that the shop's order shows.
     ///
     /// Staff mark a transfer as paid on Monday by mistake, and an operator withdraws that payment. The
@@ -144,27 +195,11 @@ impl InboxPlanner<'_> {
     /// Submits `payments.create`. If that is rejected, an issue asks an operator to book the
     /// payment.
     fn submit_payment(&mut self, ours: &OurOrder, to_record: &PaymentToRecord<'_>) {
-        let payment = to_record.payment;
-        let mut body = json!({
-            "orderId": ours.order_id,
-            "amount": to_record.amount.to_string(),
-            "currency": to_record.currency.code(),
-            "method": payment.method,
-            "reference": payment.reference,
-            "paidAt": db::rfc3339(payment.paid_at),
-        });
-
-        // Without this field the order would count as partly paid, and nobody would ask for the
-        // rest. Other payments lack the field, so that they keep their fingerprint.
-        if to_record.is_raised_since {
-            body["inFull"] = json!(true);
-        }
-
         let command = match ours.ledger.withdrawn_payments().len() {
             0 => InboxCommand::Pay,
             withdrawn => InboxCommand::PayAgain(withdrawn),
         };
-        let Some(rejection) = self.submit(command, &body) else {
+        let Some(rejection) = self.submit(command, &to_record.body(ours)) else {
             return;
         };
 

@@ -97,7 +97,10 @@ impl Behaviour for Woocommerce {
             if method(request) == "PUT" && !self.only_reads {
                 self.order["status"] = body["status"].take();
                 self.order["date_modified_gmt"] = "2026-12-18T10:00:00".into();
-                if self.order["status"] == "completed" && self.order["date_paid_gmt"].is_null() {
+                let is_paid = ["processing", "completed"]
+                    .map(Value::from)
+                    .contains(&self.order["status"]);
+                if is_paid && self.order["date_paid_gmt"].is_null() {
                     self.order["date_paid_gmt"] = "2026-12-18T10:00:00".into();
                 }
             }

@@ -66,6 +66,7 @@ fn facts(line: &Value, events: &str) -> SaleFacts {
         payments,
         payouts: Vec::new(),
         attributed: Vec::new(),
+        transfers: None,
         last: None,
     }
 }
@@ -99,6 +100,7 @@ fn outcome(facts: &SaleFacts, mut report: Value) -> String {
             }
             Action::Return(_) => words.push("return".to_owned()),
             Action::Fulfil => words.push("fulfil".to_owned()),
+            Action::RecordPayment(amount, _) => words.push(format!("pay {amount}")),
             Action::Cancel => words.push("cancel".to_owned()),
             Action::Raise(issue) => words.push(issue.code.as_str().to_owned()),
             Action::Compare(comparison) => {

@@ -1,0 +1,1 @@
+ALTER TABLE shops DROP COLUMN erp_payments_after;
