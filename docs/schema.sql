@@ -237,6 +237,8 @@ CREATE TABLE order_checks (
     unbooked_since      TIMESTAMP,
     leased_until        TIMESTAMP,
     prompted_at         TIMESTAMP,
+    cancelled_since     TIMESTAMP,
+    quotation_since     TIMESTAMP,
     PRIMARY KEY (tenant_id, order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
 CREATE INDEX order_checks_by_verdict ON order_checks (tenant_id, verdict, ordered_at, order_id)

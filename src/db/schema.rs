@@ -198,6 +198,8 @@ diesel::table! {
         unbooked_since -> Nullable<Timestamp>,
         leased_until -> Nullable<Timestamp>,
         prompted_at -> Nullable<Timestamp>,
+        cancelled_since -> Nullable<Timestamp>,
+        quotation_since -> Nullable<Timestamp>,
     }
 }
 

@@ -73,6 +73,7 @@ pub fn of_order(
             comparison: None,
             checked_at: None,
             invoicing_waits_for: None,
+            interruption: order_check::Interruption::default(),
         };
         return Ok((never_checked, checking));
     }

@@ -147,6 +147,8 @@ pub struct Capabilities {
     pub holds: bool,
     /// Whether it accepts [`MessageType::OrderReopened`].
     pub reopens: bool,
+    /// Whether its staff cancel a sale in order to edit it, and then confirm it again.
+    pub cancels_to_edit: bool,
     /// Whether it accepts [`MessageType::RefundWithdrawn`].
     pub withdraws_refunds: bool,
     /// Whether it accepts [`MessageType::PaymentReversed`].
@@ -169,6 +171,7 @@ impl Capabilities {
         amends: true,
         holds: true,
         reopens: true,
+        cancels_to_edit: false,
         withdraws_refunds: true,
         reverses_payments: true,
         validates_deliveries: false,

@@ -52,6 +52,18 @@ pub struct Check {
     /// What keeps the service from finishing the order's invoicing: [`STAFF`], [`PAYMENT`], or the
     /// subject of an [issue about the connection](crate::issues::of_connection).
     pub invoicing_waits_for: Option<String>,
+    /// What may only be a step of an edit in the ERP.
+    pub interruption: Interruption,
+}
+
+/// Since when checks have found the sale of a confirmed order in a status that staff pass through
+/// when they edit it. At most one of the two is set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Interruption {
+    /// The sale is cancelled.
+    pub cancelled_since: Option<Timestamp>,
+    /// The sale is a quotation again, although its goods may ship.
+    pub quotation_since: Option<Timestamp>,
 }
 
 impl Check {
@@ -72,6 +84,8 @@ struct Row {
     invoicing_waits_for: Option<String>,
     /// The date of the oldest [`unbooked`] money in `comparison`.
     unbooked_since: Option<Timestamp>,
+    cancelled_since: Option<Timestamp>,
+    quotation_since: Option<Timestamp>,
 }
 
 impl Row {
@@ -81,6 +95,8 @@ impl Row {
         checked_at: None,
         invoicing_waits_for: None,
         unbooked_since: None,
+        cancelled_since: None,
+        quotation_since: None,
     };
 
     fn into_check(self) -> Result<Check, DbError> {
@@ -89,6 +105,10 @@ impl Row {
             comparison: self.comparison.as_deref().map(order::read).transpose()?,
             checked_at: self.checked_at,
             invoicing_waits_for: self.invoicing_waits_for,
+            interruption: Interruption {
+                cancelled_since: self.cancelled_since,
+                quotation_since: self.quotation_since,
+            },
         })
     }
 }
@@ -149,6 +169,8 @@ pub fn save(
         checked_at: check.checked_at,
         invoicing_waits_for: check.invoicing_waits_for.clone(),
         unbooked_since: unbooked.iter().map(|money| money.since).min(),
+        cancelled_since: check.interruption.cancelled_since,
+        quotation_since: check.interruption.quotation_since,
     };
     on_db!(&mut *db, |conn| diesel::insert_into(order_checks::table)
         .values((key(tenant_id, &order.order_id, order.created_at), &row))

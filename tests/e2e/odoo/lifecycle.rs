@@ -119,6 +119,19 @@ async fn a_locked_sale_is_held_cancelled_and_reopened_under_lost_responses(world
     );
     assert_eq!(issues(&world), Vec::<Value>::new());
 
+    // Staff cancel the sale only to edit it.
+    assert_eq!(tenant.poll().await, None);
+    tenant.press("sale.order", "action_unlock");
+    for button in ["action_cancel", "action_draft", "action_confirm"] {
+        tenant.press("sale.order", button);
+        assert_eq!(
+            (tenant.poll_once().await, issues(&world)),
+            (None, Vec::new()),
+            "{button}"
+        );
+    }
+    assert_eq!(world.count("order_checks WHERE verdict = 'agrees'"), 1);
+
     // Staff cancel the paid sale, and change their mind.
     tenant.press("sale.order", "action_unlock");
     tenant.press("sale.order", "action_cancel");

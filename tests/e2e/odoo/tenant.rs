@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use support::http::Caller;
 use support::lossy_proxy::LossyProxy;
 use support::process;
-use support::relay::{FAST, ManualRelay, SECRET, relay_config, remote, set, submit};
+use support::relay::{FAST, ManualRelay, SECRET, outwait_edits, relay_config, remote, set, submit};
 use support::world::{TENANT, World};
 
 use super::server::Odoo;
@@ -226,8 +226,18 @@ impl<'a> Tenant<'a> {
         );
     }
 
-    /// Polls Odoo for shipments and cancels. Returns why the poll failed.
+    /// Polls Odoo, and again ten minutes later if a sale may only be being edited. Returns why the
+    /// poll failed.
     pub async fn poll(&self) -> Option<String> {
+        let failure = self.poll_once().await;
+        if failure.is_none() && outwait_edits(self.world) {
+            return self.poll_once().await;
+        }
+        failure
+    }
+
+    /// Polls Odoo for shipments and cancellations. Returns why the poll failed.
+    pub async fn poll_once(&self) -> Option<String> {
         let database = self.world.database();
         database.execute("UPDATE connections SET next_poll_at = NULL");
 

@@ -9,11 +9,12 @@ use support::db_test;
 use support::http::Caller;
 use support::odoo::{FakeOdoo, OPTIONS};
 use support::process;
-use support::relay::{ManualRelay, poll_erps, relay_config, remote, set};
+use support::relay::{ManualRelay, outwait_edits, poll_erps, relay_config, remote, set};
 use support::world::{TENANT, World};
 
 mod check;
 mod cost;
+mod edits;
 mod key_expiry;
 mod reports;
 
@@ -95,6 +96,9 @@ async fn poll(world: &World, odoo: &FakeOdoo, sales: &[Value]) -> Vec<Value> {
     odoo.with(|odoo| odoo.changed = sales.to_vec());
     let config = relay_config(world.database(), &[]);
     poll_erps(world, &config).await;
+    if outwait_edits(world) {
+        poll_erps(world, &config).await;
+    }
     let operations = world.count("operations");
     poll_erps(world, &config).await;
     assert_eq!(world.count("operations"), operations);

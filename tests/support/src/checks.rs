@@ -139,6 +139,7 @@ pub fn check_with(world: &World, order_id: &str, invoice: SaleDocument) {
         comparison: Some(comparison),
         checked_at: db.now().ok(),
         invoicing_waits_for: None,
+        interruption: order_check::Interruption::default(),
     };
     order_check::save(db, TENANT, &row, &check).expect("the database works");
 }

@@ -170,6 +170,24 @@ pub async fn poll_erps_on(database: &Database, config: &Config) {
         .expect("the database of the test works");
 }
 
+/// Lets the ten minutes pass in which a sale that is cancelled, or is a quotation again, may only be
+/// being edited. Returns whether there is such a sale.
+pub fn outwait_edits(world: &World) -> bool {
+    const LONG_AGO: &str = "'2000-01-01 00:00:00'";
+
+    let mut has_waited = false;
+    for since in ["cancelled_since", "quotation_since"] {
+        let is_recent = format!("{since} > {LONG_AGO}");
+        if world.count(&format!("order_checks WHERE {is_recent}")) > 0 {
+            world.database().execute(&format!(
+                "UPDATE order_checks SET due_at = {since}, {since} = {LONG_AGO} WHERE {is_recent}"
+            ));
+            has_waited = true;
+        }
+    }
+    has_waited
+}
+
 /// Makes all waiting messages due, and ends the pause of every open circuit breaker.
 pub fn make_due(world: &World) {
     make_due_on(world.database());

@@ -111,6 +111,7 @@ impl Driver for OdooDriver {
         Capabilities {
             validates_deliveries: true,
             reverses_payments: false,
+            cancels_to_edit: true,
             ..Capabilities::ALL
         }
     }

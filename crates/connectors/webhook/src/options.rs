@@ -100,6 +100,7 @@ impl Options {
             amends: self.accepts(MessageType::OrderAmended),
             holds: self.accepts(MessageType::OrderHeld),
             reopens: self.accepts(MessageType::OrderReopened),
+            cancels_to_edit: false,
             withdraws_refunds: self.accepts(MessageType::RefundWithdrawn),
             reverses_payments: self.accepts(MessageType::PaymentReversed),
             validates_deliveries: false,

@@ -34,6 +34,7 @@ use crate::queries::due_checks::{self, DueCheck, Limits};
 use crate::queries::{self, poll::POLL_INTERVAL};
 
 pub mod check;
+mod interruption;
 mod leases;
 mod listing;
 mod lookups;

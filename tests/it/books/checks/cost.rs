@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use support::checks::health_of;
 use support::db_test;
 use support::odoo::FakeOdoo;
-use support::relay::{ManualRelay, relay_config};
+use support::relay::{ManualRelay, outwait_edits, relay_config};
 use support::scripted::Action;
 use support::world::World;
 
@@ -180,9 +180,8 @@ async fn a_sale_is_read_again_until_its_messages_have_arrived(world: World) {
 
     // The change is known, so only the check that is still due can have the sale read.
     set_messages("delivered");
-    world
-        .database()
-        .execute("UPDATE order_checks SET due_at = ordered_at WHERE due_at IS NOT NULL");
+    assert_eq!(world.count("order_checks WHERE due_at IS NOT NULL"), 1);
+    assert!(outwait_edits(&world));
     process.poll().await;
     assert_eq!(world.count("orders WHERE status = 'cancelled'"), 1);
 }

@@ -23,11 +23,14 @@ use order_service::issues::{self, Issue, IssueCode, IssueList, IssueState, of_co
 use order_service::orders::lifecycle::{self, ErpBacklog, Sender};
 use order_service::orders::rows::order::{self, OrderRow};
 use order_service::orders::rows::order_check::subject::{self, Subject};
-use order_service::orders::rows::order_check::{self, Check, PAYMENT, STAFF, Verdict};
+use order_service::orders::rows::order_check::{
+    self, Check, Interruption, PAYMENT, STAFF, Verdict,
+};
 use order_service::orders::rows::payment::{PaymentRow, without_withdrawn};
 use order_service::orders::{paid_in_erp, stored_ledger};
 use rust_decimal::Decimal;
 
+use super::interruption;
 use super::plan::{self, SaleFacts};
 use super::schedule::{self, Watch};
 use crate::bookkeeping::{self, BookkeepingProgress, ComparedOrder, RecordingTimes};
@@ -56,6 +59,8 @@ pub struct Ours {
     pub sale: Option<Sale>,
     /// Where the order's messages stood at that time.
     pub backlog: ErpBacklog,
+    /// Whether staff may be editing the sale.
+    interruption: Interruption,
     /// What the monthly statement has of the sale.
     erp_side: Option<ErpSide>,
     capabilities: Capabilities,
@@ -165,6 +170,15 @@ impl Ours {
             replaced_skus = subject.replaced_skus;
         }
 
+        let capabilities = connectors::capabilities_of(erp);
+        let mut interruption = Interruption::default();
+        if let Some(sale) = sale
+            && capabilities.cancels_to_edit
+        {
+            interruption = interruption::find(sale, &ledger, &check, read_at);
+        }
+        let may_be_edited = interruption::remaining(interruption, read_at).is_some();
+
         let facts = SaleFacts {
             order_id: row.order_id.clone(),
             erp_reference,
@@ -172,7 +186,7 @@ impl Ours {
             mappings: erp.read_mappings()?,
             ledger,
             erased: row.erased_at.is_some(),
-            is_current: backlog != ErpBacklog::Pending,
+            is_current: backlog != ErpBacklog::Pending && !may_be_edited,
             payments,
             payouts,
             attributed,
@@ -189,8 +203,9 @@ impl Ours {
             read_at,
             sale: sale.cloned(),
             backlog,
+            interruption,
             erp_side,
-            capabilities: connectors::capabilities_of(erp),
+            capabilities,
             bookkeeping,
             on_account,
         })
@@ -216,6 +231,10 @@ impl Ours {
     /// Whether storing this result would change nothing, so that the order need not be locked.
     #[must_use]
     pub fn is_known(&self, comparison: Option<&Comparison>) -> bool {
+        if self.interruption != self.check.interruption {
+            return false;
+        }
+
         let mut issues = self.issues.clone();
         plan::update_issues(&mut issues, Vec::new(), &self.facts);
 
@@ -400,6 +419,7 @@ impl Ours {
                 check.checked_at = Some(self.read_at);
             }
             check.verdict = verdict.unwrap_or(Verdict::NotChecked);
+            check.interruption = self.interruption;
 
             let BookkeepingProgress::Done(left_for_staff) = progress else {
                 order_check::save(db, tenant_id, &order, &check)?;
@@ -548,7 +568,8 @@ impl Ours {
         };
 
         let unchanged_for = schedule::time_since(self.row.updated_at, self.read_at);
-        schedule::wait(erp, self.watch(erp, verdict), unchanged_for)
+        interruption::remaining(self.interruption, self.read_at)
+            .or_else(|| schedule::wait(erp, self.watch(erp, verdict), unchanged_for))
     }
 
     fn watch(&self, erp: &Connection, verdict: Verdict) -> Watch {

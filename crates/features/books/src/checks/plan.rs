@@ -42,8 +42,9 @@ pub struct SaleFacts {
     pub ledger: Ledger,
     /// Whether the order's personal data was erased.
     pub erased: bool,
-    /// Whether the sale was read after our last change of it had arrived. If not, only its
-    /// shipments and returns are reliable, and the next poll decides the rest.
+    /// Whether the sale was read after our last change of it had arrived, and not while staff may
+    /// be editing it. If not, only its shipments and returns are reliable, and a later check decides
+    /// the rest.
     pub is_current: bool,
     /// The order's payments, without those that were booked by hand.
     pub payments: Vec<RecordedPayment>,
