@@ -444,6 +444,19 @@ issue_codes! {
                  once the ERP has the order.",
     }
 
+    /// A payment waits, because it would release goods that the shop holds.
+    PaymentOnHold = "payment_on_hold" {
+        owner: Owner::Inbox,
+        closing: Closing::Temporary,
+        urgency: Urgency::Alert,
+        heading: heading::DELIVERY,
+        problem: "The order is paid in the shop{amount}, but its status there is '{value}'.",
+        advice: "This kind of ERP ships an order as soon as it has the payment, so the payment \
+                 hasn't been sent. Don't book it by hand. It's sent once you resume the order in \
+                 the shop, or once the order is cancelled.",
+        next_step: Some(NextStep::InShop),
+    }
+
     /// The amount of a payment depends on the date of a refund.
     PaymentAwaitingRefund = "payment_awaiting_refund" {
         owner: Owner::Inbox,

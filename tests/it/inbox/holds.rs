@@ -307,6 +307,52 @@ async fn a_paid_order_on_hold_is_kept_from_an_erp_that_cannot_hold_it(world: Wor
     assert_eq!(world.count("payments"), 1);
 }
 
+/// Exports a transfer to an ERP that can't hold goods. The shop then shows it as paid and on hold.
+async fn paid_and_held_after_export(world: &World) -> (Woo, FakeErp) {
+    let (shop, erp) = with_erp(world, "order.reopened");
+    send(world, &shop, &unpaid(7, "bacs", "on-hold")).await;
+    ManualRelay::new(world, &[]).drain(world).await;
+
+    for hour in [8, 9] {
+        let mut order = at(hour, "on-hold", true);
+        order["customer_note"] = "Please ring".into();
+        send(world, &shop, &order).await;
+        assert_eq!(
+            (world.count("orders WHERE held"), world.count("payments")),
+            (1, 0)
+        );
+        assert!(super::has(world, "payment_on_hold"));
+    }
+    close_all(world);
+    (shop, erp)
+}
+
+#[db_test(either)]
+async fn a_payment_that_would_release_held_goods_waits_until_the_order_is_resumed(world: World) {
+    let (shop, _erp) = paid_and_held_after_export(&world).await;
+    assert_eq!(releases(&world).len(), 0);
+
+    let mut order = at(10, "processing", true);
+    order["customer_note"] = "Please ring".into();
+    send(&world, &shop, &order).await;
+    assert_eq!((stop(&world), world.count("payments")), ("ships", 1));
+    assert_eq!(codes(&world).len(), 0);
+}
+
+#[db_test(either)]
+async fn such_a_payment_follows_a_cancellation_and_releases_nothing(world: World) {
+    let (shop, _erp) = paid_and_held_after_export(&world).await;
+
+    send(&world, &shop, &at(10, "cancelled", true)).await;
+    ManualRelay::new(&world, &[]).drain(&world).await;
+    let inbox = inbox(&world, &[]);
+    inbox.recheck_once().await.expect("the database works");
+    work(&world, &inbox).await;
+
+    assert_eq!((world.count("payments"), releases(&world).len()), (1, 0));
+    assert!(has_only(&world, "paid_not_refunded"));
+}
+
 #[db_test(either)]
 async fn a_reopening_carries_its_hold(world: World) {
     let (shop, _erp) = with_erp(&world, "all");

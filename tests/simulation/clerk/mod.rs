@@ -246,7 +246,7 @@ impl Clerk<'_> {
             // Staff who refund only an amount in this shop never mean goods that are still to ship.
             C::RefundedGoodsOpen => Task::Close,
 
-            C::PaymentInDoubt => Task::InShop(Event::Reopen),
+            C::PaymentInDoubt | C::PaymentOnHold => Task::InShop(Event::Reopen),
             C::GoodsStopped if issue.subject == Stop::OnHold.as_str() => {
                 Task::InShop(Event::Reopen)
             }

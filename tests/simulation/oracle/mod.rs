@@ -202,6 +202,13 @@ impl Difference {
                 D::GoodsTooEarly,
             ],
             C::PaymentMismatch => &[D::NetSale, D::NetPaid, D::TooFewGoods],
+            // The order's refunds wait behind its payment.
+            C::PaymentOnHold => &[
+                D::NetSale,
+                D::UnreturnedRefund,
+                D::TooFewGoods,
+                D::TooManyGoods,
+            ],
 
             _ => &[],
         };
@@ -531,7 +538,7 @@ fn is_work_due(issue: &Issue, facts: &Facts, sale: &SaleFacts, price: i64) -> bo
     let has_shipped = sale.goods.has_shipped();
 
     match issue.code {
-        C::GoodsStopped => shop.status == Status::OnHold || has_ended,
+        C::GoodsStopped | C::PaymentOnHold => shop.status == Status::OnHold || has_ended,
         C::CancelRejected => has_ended || facts.has_operator_cancelled,
         C::RefundedButShipped => has_ended && has_shipped,
         C::CancelledAfterShipping => sale.is_cancelled && has_shipped,

@@ -94,7 +94,24 @@ impl InboxPlanner<'_> {
         let is_released = current.payment.is_some()
             || (current.stage == Stage::Purchased && !is_unpaid_on_hold(current));
 
-        ours.ledger.awaits_payment() && !is_released
+        (ours.ledger.awaits_payment() && !is_released) || self.would_payment_break_hold(ours)
+    }
+
+    /// Whether the shop's payment has to wait, because the ERP can't hold goods and would take it as
+    /// their release. A hold that ends without a sale lasts until our order is cancelled too.
+    pub(super) fn would_payment_break_hold(&self, ours: &OurOrder) -> bool {
+        let (current, ledger) = (&self.facts.current, &ours.ledger);
+        let would_release = ledger.awaits_payment() && !ledger.state().is_cancelled();
+        if !would_release || self.facts.erp.can_stop_goods() {
+            return false;
+        }
+
+        let has_stopped = current.deleted
+            || matches!(
+                current.stage,
+                Stage::Cancelled | Stage::Refunded | Stage::Failed
+            );
+        is_paid_on_hold(current) || (has_stopped && self.has_issue(IssueCode::PaymentOnHold))
     }
 
     /// Raises an issue if the goods wait only because we don't know what the order's status means.

@@ -20,6 +20,7 @@ const LEFT_TO_OPERATOR: &[IssueCode] = &[IssueCode::PaymentNotSent, IssueCode::P
 const WAITING: &[IssueCode] = &[
     IssueCode::PaymentAwaitingOrder,
     IssueCode::PaymentAwaitingRefund,
+    IssueCode::PaymentOnHold,
 ];
 
 /// The shop's payment, with the amount that we have worked out for it.
@@ -115,6 +116,14 @@ impl InboxPlanner<'_> {
             currency,
             is_raised_since: amount < price_now,
         };
+
+        if self.would_payment_break_hold(ours) {
+            // Each status is an issue of its own, because only an open one is checked again.
+            let status = &self.facts.current.status;
+            let issue = to_record.issue(IssueCode::PaymentOnHold);
+            self.raise(issue.subject(status).value(status));
+            return;
+        }
 
         self.send_refunds_before_payment(ours, refunds, payment, total - amount);
         self.submit_payment(ours, &to_record);
@@ -233,6 +242,7 @@ impl InboxPlanner<'_> {
     fn first_seen_amount(&self) -> Option<(Decimal, Currency)> {
         self.stored_issues(IssueCode::PaymentAwaitingOrder)
             .chain(self.stored_issues(IssueCode::PaymentMismatch))
+            .chain(self.stored_issues(IssueCode::PaymentOnHold))
             .find_map(|(issue, _)| amount_of(issue))
     }
 
@@ -277,8 +287,7 @@ impl InboxPlanner<'_> {
     fn is_payment_new(&self) -> bool {
         let previous = self.facts.previous.as_ref();
         let was_paid_before = previous.is_some_and(|previous| previous.payment.is_some());
-        let has_been_waiting = self.has_issue(IssueCode::PaymentAwaitingRefund)
-            || self.has_issue(IssueCode::PaymentAwaitingOrder);
+        let has_been_waiting = WAITING.iter().any(|code| self.has_issue(*code));
 
         !was_paid_before || has_been_waiting
     }

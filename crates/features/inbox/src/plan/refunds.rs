@@ -577,7 +577,9 @@ impl<'a> InboxPlanner<'a> {
     /// Sends the refunds that are ready, unless the order's payment or an edit is still waiting.
     pub(super) fn send_ready_refunds(&mut self, ours: &OurOrder, refunds: &PendingRefunds) {
         // A refund must not overtake its payment.
-        if self.payment_awaits_order() {
+        if self.payment_awaits_order()
+            || self.has_raised(|one| one.code == IssueCode::PaymentOnHold)
+        {
             return;
         }
 
