@@ -430,6 +430,8 @@ async fn a_pre_order_waits_even_if_it_counts_as_a_purchase(world: World) {
 
     send(&world, &shop, &at(9, "processing", true)).await;
     assert_eq!(stop(&world), "ships");
+    send(&world, &shop, &at(10, "pre-ordered", true)).await;
+    assert_eq!(stop(&world), "held");
 }
 
 #[db_test(either)]

@@ -92,6 +92,13 @@ async fn a_deposit_that_was_recorded_as_the_payment_stands(dialect: Dialect) {
 }
 
 #[db_test]
+async fn a_paid_pre_order_that_was_released_is_not_held(dialect: Dialect) {
+    let database = upgrade_quietly(dialect, json!({"status": "pre-ordered"}), "").await;
+
+    assert_eq!(issues(&database).len(), 0);
+}
+
+#[db_test]
 async fn a_completed_order_stops_being_late_without_a_shipment(dialect: Dialect) {
     let completed = json!({"status": "completed", "date_completed_gmt": "2027-01-05T21:51:59"});
     let database = upgrade_quietly(dialect, completed, "").await;

@@ -53,6 +53,8 @@ pub struct Snapshot {
     pub completed_at: Option<Timestamp>,
     /// Whether its status says that the goods wait.
     pub on_hold: bool,
+    /// Whether they wait because the products aren't released yet.
+    pub is_pre_order: bool,
     /// Whether the shop's settings let the order ship in that status for as long as it is unpaid.
     pub ships_unpaid: bool,
     /// Whether its status says that only a deposit is paid, although `total` is the whole price.
@@ -104,6 +106,7 @@ impl Default for Snapshot {
             completed: false,
             completed_at: None,
             on_hold: false,
+            is_pre_order: false,
             ships_unpaid: false,
             awaits_balance: false,
             stock_deducted: false,

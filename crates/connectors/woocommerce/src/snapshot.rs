@@ -67,6 +67,7 @@ pub(super) fn parse(payload: &str, channel: &str, settings: &Settings) -> Result
         completed: text(&body, "date_completed_gmt").is_some(),
         completed_at: instant(&body, "date_completed_gmt"),
         on_hold: matches!(status.as_ref(), "on-hold" | "pending" | PRE_ORDERED),
+        is_pre_order: status == PRE_ORDERED,
         ships_unpaid: ships_unpaid(&body, &status, settings),
         // With `partial-payment`, the total is only the deposit, and the balance is another order.
         awaits_balance: status == PARTIALLY_PAID,

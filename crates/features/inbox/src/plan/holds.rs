@@ -153,6 +153,10 @@ impl InboxPlanner<'_> {
             return;
         }
 
+        if self.was_released_as_pre_order(ours) {
+            return;
+        }
+
         if self.facts.current.payment.is_none() {
             if ours.ledger.awaits_payment() {
                 return;

@@ -4,6 +4,7 @@
 //! - Version 0.1 forgot after the key retention that a refund was booked by hand.
 //! - Versions 0.1 and 0.2 stored refunds without a split.
 //! - Up to version 0.5, the payment of a rejected order waited in an issue.
+//! - Up to version 1.1, a pre-order could ship.
 
 use connector::shop::Stage;
 use ledger::OrderState;
@@ -37,6 +38,16 @@ impl InboxPlanner<'_> {
             && ours.ledger.state() == OrderState::Confirmed
             && last_sent.is_some_and(|entry| entry.split.is_inferred)
             && self.unrecorded_refunds(ours).is_zero()
+    }
+
+    /// Whether a pre-order may ship, and isn't known to have had another status since. Saving it
+    /// again stops nothing. Version 1.0 stored no status, which then reads as empty.
+    pub(super) fn was_released_as_pre_order(&self, ours: &OurOrder) -> bool {
+        let current = &self.facts.current;
+        let earlier = self.facts.previous_status.as_deref().unwrap_or_default();
+        let has_same_status = earlier.is_empty() || earlier == current.status;
+
+        current.is_pre_order && has_same_status && ours.ledger.stop().is_none()
     }
 
     /// Whether the order's payment goes on waiting in its issue.
