@@ -28,6 +28,10 @@ pub use missed::{Missed, make_polls_due};
 /// The route prefix of shop webhooks. The shop's `path` follows it.
 pub const WEBHOOK_PREFIX: &str = "/v1/shops/";
 
+/// How many days ahead an import start date may be. A later one is probably mistyped, and skips every
+/// order.
+pub const MAX_DAYS_AHEAD: u64 = 7;
+
 /// The largest page size of a poll.
 pub const MAX_PAGE: i32 = 100;
 

@@ -3,10 +3,12 @@
 
 use std::fmt;
 
+use chrono::Days;
+
 use crate::connections::connection::{self, Connection, Destination, NO_ERP};
 use crate::connections::shop::stock_syncs::{self, StockSync};
-use crate::connections::shop::{self, Intake, Shop, events};
-use crate::connections::{connectors, outage};
+use crate::connections::shop::{self, Intake, MAX_DAYS_AHEAD, Shop, events};
+use crate::connections::{connectors, outage, time_zone};
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
 use crate::orders::rows::order_check::queue;
@@ -316,19 +318,21 @@ fn of_connection(connection: &Connection, backlog: i64) -> Health {
 }
 
 /// The health of the import of a shop's orders. The import fails if the shop's webhooks fail, if
-/// its poll keeps failing, or both.
+/// its poll keeps failing, or if its start date is far ahead.
 fn of_import(db: &mut Db, shop: &Shop) -> Result<Health, DbError> {
     let is_poll_down = outage::is_down(shop.poll_failures);
     let errors = || {
         shop.errors()
             .filter(|(intake, ..)| *intake == Intake::Webhook || is_poll_down)
     };
-    let messages: Vec<&str> = errors().map(|(_, message, _)| message).collect();
+    let skipping = skipped_orders(shop, db.now()?);
+    let mut messages: Vec<&str> = errors().map(|(_, message, _)| message).collect();
+    messages.extend(skipping.as_deref());
     let failing_since = errors().map(|(_, _, since)| since).min();
 
     let (state, since) = if shop.paused_at.is_some() {
         (HealthState::Paused, shop.paused_at)
-    } else if failing_since.is_some() {
+    } else if !messages.is_empty() {
         (HealthState::Failing, failing_since)
     } else {
         (HealthState::Healthy, None)
@@ -347,6 +351,21 @@ fn of_import(db: &mut Db, shop: &Shop) -> Result<Health, DbError> {
         since,
         error,
         ..Health::new(id, state, Some(backlog))
+    })
+}
+
+/// Why a shop's orders are skipped, if its start date is further ahead than can be set today.
+fn skipped_orders(shop: &Shop, now: Timestamp) -> Option<String> {
+    let first_day = connectors::shop(&shop.kind)?
+        .first_day(&shop.settings)
+        .ok()??;
+    let today = time_zone::day(shop.zone_of_first_day(), now);
+
+    (first_day > today + Days::new(MAX_DAYS_AHEAD)).then(|| {
+        format!(
+            "Every order is skipped until the import start date, {first_day}. To change that date, \
+             rerun 'shop connect' or 'shop set' with --from."
+        )
     })
 }
 

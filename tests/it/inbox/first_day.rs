@@ -154,3 +154,28 @@ async fn first_day_defaults_to_today_and_is_kept(world: World) {
         ["11", "12"].map(|id| json!([id, "accepted", "12.5"]))
     );
 }
+
+#[db_test(either)]
+async fn a_stored_start_date_far_ahead_is_not_healthy(world: World) {
+    Woo::connect(&world);
+    let today = crate::server::retention::connect(world.database())
+        .now()
+        .expect("a clock")
+        .date();
+
+    for (days_ahead, is_failing) in [(7, false), (9, true)] {
+        let settings = json!({"since": (today + chrono::Days::new(days_ahead)).to_string()});
+        world
+            .database()
+            .execute(&format!("UPDATE shops SET settings = '{settings}'"));
+
+        let output = process::run(world.database().url(), &["status"], &[]);
+        let printed = String::from_utf8(output.stdout).expect("it is text");
+        let has = |text| printed.contains(text);
+        assert_eq!(
+            [has("failing"), has("Every order is skipped")],
+            [is_failing; 2],
+            "{printed}"
+        );
+    }
+}

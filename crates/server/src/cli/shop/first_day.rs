@@ -6,15 +6,12 @@ use connector::shop::ShopConnector;
 use inbox::ShopApis;
 use order_service::config::Config;
 use order_service::connections::connectors;
-use order_service::connections::shop::Shop;
+use order_service::connections::shop::{MAX_DAYS_AHEAD, Shop};
 use order_service::connections::time_zone::{self, Tz};
 use order_service::db::Timestamp;
 use serde_json::Value;
 
 use crate::cli::{CliError, hint, printable, report};
-
-/// How many days ahead the date may be. A later one is probably mistyped, and skips every order.
-const MAX_DAYS_AHEAD: u64 = 7;
 
 /// What decides about the date, besides the typed settings.
 pub(super) struct Choice<'a> {
