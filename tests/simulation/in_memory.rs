@@ -86,6 +86,10 @@ pub struct Service {
     pub snapshot: Snapshot,
     /// Whether the shop has yet to be told of a cancellation.
     pub announces_cancellation: bool,
+    /// Whether the shop has yet to be told of a payment in the ERP.
+    pub announces_payment: bool,
+    /// Whether the service can write to the shop, and so follows the ERP's payments.
+    pub follows_erp_payments: bool,
     pub version: i64,
     /// The version for which the inbox has last planned.
     pub checked_version: i64,
@@ -150,6 +154,8 @@ impl Service {
             comparison: None,
             snapshot,
             announces_cancellation: false,
+            announces_payment: false,
+            follows_erp_payments: false,
             version: 1,
             checked_version: 0,
             is_recheck_queued: false,
@@ -203,6 +209,12 @@ impl Service {
                 .is_some_and(|by| by != CancelledBy::Shop);
         }
 
+        self.announces_payment |=
+            self.ledger.is_to_be_marked_paid() && !before.is_to_be_marked_paid();
+        if before.awaits_shop() && matches!(event, LedgerEvent::Held(_)) {
+            self.announces_payment = false;
+        }
+
         let money = self.money_of(event);
         if let Some(Money::Payment(payment)) = &money {
             self.payments.push(payment.clone());
@@ -236,10 +248,12 @@ impl Service {
     /// The money of an event that the ledger has just accepted.
     fn money_of(&self, event: &LedgerEvent) -> Option<Money> {
         let money = match event {
-            LedgerEvent::Paid(name, payment) => Money::Payment(RecordedPayment {
-                name: name.clone(),
-                amount: payment.amount,
-            }),
+            LedgerEvent::Paid(name, payment) | LedgerEvent::Overpaid(name, payment) => {
+                Money::Payment(RecordedPayment {
+                    name: name.clone(),
+                    amount: payment.amount,
+                })
+            }
             LedgerEvent::Refunded(id, _) | LedgerEvent::RefundCompared { key: id, .. } => {
                 Money::Refund(self.ledger.refund(id)?.clone().into())
             }
@@ -277,7 +291,7 @@ impl Service {
 
     /// Closes a question with this answer.
     pub fn answer(&mut self, question: &Issue, answer: Answer) {
-        assert!(question.code.answers().contains(&answer), "{answer}");
+        assert!(question.answers().contains(&answer), "{answer}");
         self.mark_as_closed(question);
 
         if let Some(event) = questions::event_of_answer(question, answer) {
@@ -509,6 +523,9 @@ impl Service {
             InboxCommand::Create => unreachable!("the order is imported"),
             InboxCommand::Replace(_) => self.apply(&LedgerEvent::Replaced(Box::new(read(body))))?,
             InboxCommand::Amend(_) => self.apply(&LedgerEvent::Amended(Box::new(read(body))))?,
+            InboxCommand::Pay if self.ledger.is_paid_in_erp() => {
+                self.apply(&LedgerEvent::Overpaid(PAYMENT_NAME.to_owned(), read(body)))?;
+            }
             InboxCommand::Pay | InboxCommand::PayAgain(_) => {
                 self.apply(&LedgerEvent::Paid(PAYMENT_NAME.to_owned(), read(body)))?;
             }

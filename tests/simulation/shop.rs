@@ -71,6 +71,8 @@ pub struct Shop {
     pub discount: i64,
     pub address: i64,
     pub paid_at: Option<i64>,
+    /// Whether that payment has a transaction ID other than the order's number.
+    pub has_transaction: bool,
     /// The amount of that payment. No snapshot shows it.
     pub paid: i64,
     /// The customer's money in the shop's bank account. No snapshot shows it.
@@ -101,6 +103,7 @@ impl Shop {
             discount: 0,
             address: 0,
             paid_at: None,
+            has_transaction: false,
             paid: 0,
             cash: 0,
             charged_back: 0,

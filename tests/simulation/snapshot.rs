@@ -104,10 +104,16 @@ impl Shop {
             payment: self.paid_at.map(|tick| ShopPayment {
                 paid_at: time(tick),
                 method: format!("{:?}", self.method),
-                reference: PAYMENT_NAME.to_owned(),
+                reference: if self.has_transaction {
+                    "pi_1"
+                } else {
+                    PAYMENT_NAME
+                }
+                .to_owned(),
                 deferred: self.method != Method::Card,
                 has_paid_status: matches!(self.status, Status::Processing | Status::Completed),
             }),
+            transaction_id: self.has_transaction.then(|| "pi_1".to_owned()),
             refund_ids: self
                 .refunds
                 .iter()

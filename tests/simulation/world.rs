@@ -2,6 +2,7 @@
 
 mod facts;
 mod tasks;
+mod transfers;
 
 use std::fmt;
 

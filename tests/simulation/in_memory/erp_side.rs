@@ -6,6 +6,7 @@ use books::bookkeeping::{
 use books::causes::Causes;
 use books::checks::plan::{self, Action, SaleFacts};
 use books::differences;
+use books::transfer::TransferFacts;
 use connector::erp::bookkeeping::{BookkeepingRequest, InvoiceWhen};
 use connector::erp::mapping::Mappings;
 use connector::erp::{DesiredState, MessageType};
@@ -244,7 +245,7 @@ impl Service {
             payments: self.payments.clone(),
             payouts: self.booking_options(&sale, last).payouts,
             attributed: self.attributed_money(&sale),
-            transfers: None,
+            transfers: self.follows_erp_payments.then(TransferFacts::default),
             last: last.cloned(),
         };
 
@@ -276,7 +277,11 @@ impl Service {
             return Vec::new();
         };
 
-        let order = CustomerOrder::new("1", "1", self.now, &self.ledger, &self.payments);
+        let mut order = CustomerOrder::new("1", "1", self.now, &self.ledger, &self.payments);
+        let is_unpaid = self.ledger.paid().is_zero() && self.ledger.awaited_in_erp().is_some();
+        if self.follows_erp_payments && is_unpaid {
+            order.expect_transfer();
+        }
         attribute(&money.unassigned, &money.bookings, &order, &[])
     }
 
