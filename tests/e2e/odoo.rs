@@ -23,6 +23,7 @@ mod server;
 mod shipped_from_shop;
 mod shop;
 mod staff;
+mod statement;
 mod stock;
 mod tenant;
 mod transfers;

@@ -22,7 +22,9 @@ use support::world::{TENANT, World};
 
 use super::repairs::Operator;
 
+mod bridges;
 mod generated;
+mod play;
 mod story;
 
 const BRIDGE: &str = ".bridge tbody tr";

@@ -2,6 +2,7 @@
 //! any of the service's rules.
 
 use ::books::statement::Kind;
+use order_service::orders::rows::manual_booking::{ManualBooking, ManualKind, ManualLine};
 use proptest::option;
 use proptest::prelude::*;
 use rust_decimal::Decimal;
@@ -15,7 +16,7 @@ const TIMES: [&str; 3] = [
     "2025-11-30T23:00:00Z",
     "2025-12-31T23:00:00Z",
 ];
-const DAYS: [&str; 3] = ["2025-11-30", "2025-12-01", "2026-01-01"];
+pub const DAYS: [&str; 3] = ["2025-11-30", "2025-12-01", "2026-01-01"];
 
 /// The place of a month in [`MONTHS`].
 type Month = usize;
@@ -42,6 +43,20 @@ impl Goods {
 
     fn total(self) -> Decimal {
         self.prices().iter().sum()
+    }
+
+    fn booking(self, kind: ManualKind, month: Month) -> ManualBooking {
+        ManualBooking {
+            kind,
+            subject: String::new(),
+            amount: Some(self.total().to_string()),
+            currency: Some("EUR".to_owned()),
+            at: TIMES[month].trim_end_matches('Z').parse().unwrap(),
+            lines: Vec::new(),
+            return_confirmed: false,
+            unreturned: None,
+            is_withdrawn: false,
+        }
     }
 
     fn entry(self, kind: Kind, month: Option<Month>) -> Entry {
@@ -106,6 +121,7 @@ enum Habit {
 struct Refund {
     goods: Goods,
     month: Month,
+    is_booked_by_hand: bool,
     /// Whether the ERP leaves the goods off its invoice, if that comes later.
     is_deducted: bool,
     credited_in: Option<Month>,
@@ -122,15 +138,24 @@ enum Slip {
     Payment,
 }
 
+/// How the service learns of a payment or a refund.
+pub enum Money {
+    /// The shop posts this body to this path.
+    Sent(&'static str, Value),
+    /// Staff have entered it in the ERP, and say so at the desk.
+    BookedByHand(ManualBooking),
+}
+
 #[derive(Clone, Debug)]
 pub struct Story {
     ordered: Goods,
     month: Month,
     paid_in: Option<Month>,
+    is_payment_booked_by_hand: bool,
     pub change: Change,
     refunds: Vec<Refund>,
-    invoiced_in: Option<Month>,
-    corrected_in: Option<Month>,
+    pub invoiced_in: Option<Month>,
+    pub corrected_in: Option<Month>,
     booked_in: Month,
     habit: Habit,
     /// Whether the ERP shows what it hasn't posted as drafts, or else as an amount to invoice.
@@ -142,18 +167,20 @@ pub fn any_story() -> impl Strategy<Value = Story> {
     use proptest::sample::select;
     let month = || 0..MONTHS.len();
     let usually = || option::weighted(0.85, month());
+    let sometimes = || proptest::bool::weighted(0.3);
 
     let refund = (
         select(&[MUG, BOOK]),
-        month(),
+        (month(), sometimes()),
         any::<bool>(),
         usually(),
         month(),
     )
         .prop_map(
-            |(goods, month, is_deducted, credited_in, paid_out_in)| Refund {
+            |(goods, (month, is_booked_by_hand), is_deducted, credited_in, paid_out_in)| Refund {
                 goods,
                 month,
+                is_booked_by_hand,
                 is_deducted,
                 credited_in,
                 paid_out_in,
@@ -176,7 +203,7 @@ pub fn any_story() -> impl Strategy<Value = Story> {
     let in_shop = (
         (4..7_i64, 3..6_i64),
         0..2_usize,
-        usually(),
+        (usually(), sometimes()),
         select(changes),
         proptest::collection::vec(refund, 0..3),
     );
@@ -187,12 +214,13 @@ pub fn any_story() -> impl Strategy<Value = Story> {
         option::weighted(0.4, (select(slips), select(&[-2, -1, 1, 3]))),
     );
     (in_shop, in_erp).prop_map(|(in_shop, in_erp)| {
-        let ((mugs, books), month, paid_in, change, refunds) = in_shop;
+        let ((mugs, books), month, (paid_in, is_payment_booked_by_hand), change, refunds) = in_shop;
         let ((invoiced_in, corrected_in, booked_in), habit, has_drafts, slip) = in_erp;
         Story {
             ordered: Goods(mugs, books),
             month,
             paid_in,
+            is_payment_booked_by_hand,
             change,
             refunds,
             invoiced_in,
@@ -230,11 +258,18 @@ impl Story {
         })
     }
 
-    pub fn payment(&self, order_id: &str) -> Option<Value> {
-        Some(json!({
+    pub fn payment(&self, order_id: &str) -> Option<Money> {
+        let month = self.paid_in?;
+        if self.is_payment_booked_by_hand {
+            let booking = self.ordered.booking(ManualKind::Payment, month);
+            return Some(Money::BookedByHand(booking));
+        }
+
+        let body = json!({
             "orderId": order_id, "amount": self.ordered.total().to_string(), "currency": "EUR",
-            "method": "card", "reference": "pi", "paidAt": TIMES[self.paid_in?],
-        }))
+            "method": "card", "reference": "pi", "paidAt": TIMES[month],
+        });
+        Some(Money::Sent("/v1/payments", body))
     }
 
     /// The month in which the shop returns what a removed mug has left overpaid.
@@ -242,22 +277,38 @@ impl Story {
         (self.change == Change::RemoveMug && self.paid_in.is_some()).then_some(1)
     }
 
-    /// The bodies of the refunds, which follow the edit.
-    pub fn refunds(&self, order_id: &str) -> Vec<Value> {
-        let body = |goods: Goods, month: Month, items: Value| {
-            json!({
+    /// The refunds, which follow the edit.
+    pub fn refunds(&self, order_id: &str) -> Vec<Money> {
+        let sent = |goods: Goods, month: Month, items: Value| {
+            let body = json!({
                 "orderId": order_id, "amount": goods.total().to_string(), "currency": "EUR",
                 "items": items, "refundedAt": TIMES[month],
-            })
+            });
+            Money::Sent("/v1/refunds", body)
         };
-        let repayment = self.repaid_in().map(|month| body(MUG, month, json!([])));
-        let credits = self.refunds.iter().map(|refund| {
-            let line_id = if refund.goods == MUG { "1" } else { "2" };
-            body(
-                refund.goods,
-                refund.month,
-                json!([{"lineId": line_id, "qty": 1}]),
-            )
+        let repayment = self.repaid_in().map(|month| sent(MUG, month, json!([])));
+
+        let credits = self.refunds.iter().enumerate().map(|(number, refund)| {
+            let Refund { goods, month, .. } = *refund;
+            let line_id = if goods == MUG { "1" } else { "2" };
+            if !refund.is_booked_by_hand {
+                return sent(goods, month, json!([{"lineId": line_id, "qty": 1}]));
+            }
+
+            let kind = match self.paid_in {
+                Some(_) => ManualKind::Refund,
+                None => ManualKind::RefundBeforePayment,
+            };
+            Money::BookedByHand(ManualBooking {
+                subject: number.to_string(),
+                lines: vec![ManualLine {
+                    line_id: line_id.to_owned(),
+                    qty: "1".to_owned(),
+                    amount: goods.total().to_string(),
+                }],
+                return_confirmed: true,
+                ..goods.booking(kind, month)
+            })
         });
         repayment.into_iter().chain(credits).collect()
     }
