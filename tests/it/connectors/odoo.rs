@@ -422,7 +422,7 @@ const RICH: &str = r#"{"customerId":"c","currency":"EUR","externalOrderNumber":"
   {"sku":"COFFEE","qty":"0.5","unit":"KGM","unitPrice":"20","taxes":[{"rate":0}]},
   {"parentLineId":"1","sku":"ABC","name":"Ribbon","qty":1},
   {"kind":"shipping","name":"DHL","sku":"dhl","qty":1,"unitPrice":"4.90","taxes":[{"rate":19}]}],
- "payment":{"method":"cod"},"note":"2×.\r\n<b>"}"#;
+ "discounts":[{"code":"<SPRING>","amount":"4.80","taxAmount":"0.77"}],"payment":{"method":"cod"},"note":"2×.\r\n<b>"}"#;
 
 /// The whole import, pinned: what leaves the service changes only where somebody means it to.
 #[actix_web::test]
@@ -458,7 +458,7 @@ async fn an_order_becomes_this_import() {
             ("message_ids/subtype_id/id", "mail.mt_note"),
             (
                 "message_ids/body",
-                "2×.<br>&lt;b&gt;<br>Payment: cod<br>Shipping: DHL<br>Ordered at: 2026-03-01 23:30 UTC"
+                "2×.<br>&lt;b&gt;<br>Payment: cod<br>Shipping: DHL<br>Discount: &lt;SPRING&gt;, 4.80 EUR including tax<br>Ordered at: 2026-03-01 23:30 UTC"
             ),
         ]
     );

@@ -1,7 +1,8 @@
 //! Maps an order to the columns of a sale that do not belong to a line. No I/O.
 
 use connector::erp::Outgoing;
-use model::order::Order;
+use model::money::Currency;
+use model::order::{Discount, Order};
 
 use crate::api::Row;
 use crate::external_id::ExternalId;
@@ -37,8 +38,9 @@ pub(super) fn columns(
         // Mapped by `instructions`.
         note: _,
         payment: _,
-        // Not sent: line totals are already discounted, and extensions are opaque.
-        discounts: _,
+        // Only logged, because line totals are already discounted.
+        discounts,
+        // Not sent, because they're opaque.
         extensions: _,
     } = order;
 
@@ -72,6 +74,11 @@ pub(super) fn columns(
 
     // Confirming overwrites the order date, so the log note repeats it.
     let mut paragraphs = Vec::from_iter(instructions(order));
+    paragraphs.extend(
+        discounts
+            .iter()
+            .filter_map(|one| describe_discount(one, order)),
+    );
     if let Some(time) = placed_at {
         paragraphs.push(format!("Ordered at: {} UTC", time.format("%Y-%m-%d %H:%M")));
     }
@@ -88,4 +95,20 @@ pub(super) fn columns(
         ]);
     }
     row
+}
+
+/// Such as `Discount: SPRING, 4.00 EUR including tax`.
+fn describe_discount(discount: &Discount, order: &Order) -> Option<String> {
+    let currency = Currency::from_code(&order.currency);
+    let amount = discount.amount.zip(currency).map(|(amount, currency)| {
+        let (amount, basis) = match discount.tax_amount {
+            _ if order.prices_include_tax => (amount, "including"),
+            Some(tax) => (amount.saturating_add(tax), "including"),
+            None => (amount, "before"),
+        };
+        format!("{} {basis} tax", currency.format_amount(amount))
+    });
+
+    let parts: Vec<String> = discount.code.clone().into_iter().chain(amount).collect();
+    (!parts.is_empty()).then(|| format!("Discount: {}", parts.join(", ")))
 }
