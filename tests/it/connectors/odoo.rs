@@ -516,7 +516,7 @@ async fn unmappable_line_is_rejected_without_side_effects() {
     assert_snapshot!(reasons.join("\n"), @"
     item 2: unknown SKU NOPE: the ERP has no product with this code
     item 2: the ERP has 2 products with the code TWICE
-    item 2: the ERP requires a product on every line; give it a SKU
+    item 2: the ERP requires a product on every line; give 'Something' a SKU, or for a WooCommerce shop, map the ID in its product list with 'shop change --setting skus.#ID=CODE'
     item 2: the ERP requires a product on every line; map such lines at the desk, or set --gift-card-sku
     item 2: 0.3333 has more decimals than the ERP allows (3); increase the digits for 'Product Unit' under Settings, Technical, Decimal Accuracy
     item 2: its unit is KGM, and the ERP sells it in 'Units'; if the two are the same, map it with --unit KGM=1

@@ -178,7 +178,11 @@ impl<'a> Mapping<'a> {
     fn product(&self, line: &OrderLine) -> Result<&Product, Failure> {
         let Some(code) = self.options.sales.skus.code_to_enter(line)? else {
             let advice = if line.kind == LineKind::Product {
-                "give it a SKU".to_owned()
+                format!(
+                    "give '{}' a SKU, or for a WooCommerce shop, map the ID in its product list \
+                     with 'shop change --setting skus.#ID=CODE'",
+                    name_of(line)
+                )
             } else {
                 let kind = line.kind.as_str().replace('_', "-");
                 format!("map such lines at the desk, or set --{kind}-sku")
