@@ -1167,9 +1167,9 @@ issue_codes! {
         urgency: Urgency::Alert,
         heading: heading::STOCK,
         problem: "Stock isn't being synced for some products ({value} in total).",
-        advice: "Correct their SKUs, or turn off stock management for them in the shop. To leave \
-                 them as they are, choose Done. The issue will reopen only if other products are \
-                 affected.",
+        advice: "Correct their SKUs, count new products in the ERP, or turn off stock management \
+                 for them in the shop. To leave them as they are, choose Done. The issue will \
+                 reopen only if other products are affected.",
         hint: "'stock preview' lists them all",
     }
 

@@ -212,6 +212,25 @@ pub fn list(
     read(db, tenant_id, selection)
 }
 
+/// All entries whose last attempt found no product or tax, newest first.
+pub fn unmapped(db: &mut Db, tenant_id: &TenantId) -> Result<Vec<DeadLetter>, DbError> {
+    const BATCH_SIZE: i64 = 500;
+
+    let mut found = Vec::new();
+    let mut after = None;
+    loop {
+        let batch = list(db, tenant_id, after.as_ref(), BATCH_SIZE)?;
+        let Some(last) = batch.last() else {
+            return Ok(found);
+        };
+        after = Some(DeadLetterCursor {
+            since: last.since,
+            operation_id: last.operation_id.clone(),
+        });
+        found.extend(batch.into_iter().filter(|entry| entry.unmapped.is_some()));
+    }
+}
+
 /// All entries of one order, newest first, including the messages that only wait for that order.
 pub fn of_order(
     db: &mut Db,

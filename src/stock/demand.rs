@@ -188,6 +188,6 @@ fn claim_of_pieces(code: &str, qty: Quantity) -> Claim {
 fn pieces(stock: &Stock, code: &str) -> Option<Decimal> {
     match stock.figures_in_pieces().get(code)? {
         Figure::Quantity(quantity) => Some(*quantity),
-        Figure::Untracked | Figure::Ambiguous => None,
+        Figure::Untracked | Figure::Uncounted | Figure::Ambiguous => None,
     }
 }

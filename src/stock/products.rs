@@ -34,6 +34,8 @@ pub(super) struct Product {
 struct Stored {
     code: Option<String>,
     quantity: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_uncounted: bool,
     unit_sizes: BTreeMap<String, String>,
     components: Vec<(i64, String)>,
 }
@@ -45,6 +47,7 @@ impl Stored {
         Stored {
             code: product.code.clone(),
             quantity: product.quantity.as_ref().map(Decimal::to_string),
+            is_uncounted: product.is_uncounted,
             unit_sizes: sizes
                 .map(|(unit, size)| (unit.clone(), size.to_string()))
                 .collect(),
@@ -65,6 +68,7 @@ impl Stored {
         Ok(StockedProduct {
             code: self.code,
             quantity: self.quantity.as_deref().map(str::parse).transpose()?,
+            is_uncounted: self.is_uncounted,
             unit_sizes: Arc::new(unit_sizes),
             components,
         })

@@ -14,6 +14,7 @@ mod key_expiry;
 mod lifecycle;
 mod master_data;
 mod net_paid;
+mod new_products;
 mod older;
 mod ordinary;
 mod prices;

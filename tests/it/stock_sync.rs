@@ -2,6 +2,7 @@
 
 mod fakes;
 mod levels;
+mod new_products;
 mod plugins;
 mod prices;
 mod rounds;

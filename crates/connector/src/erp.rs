@@ -28,10 +28,12 @@ mod legacy;
 mod listing;
 pub mod mapping;
 pub mod message;
+pub mod names;
 pub mod none;
 pub mod options;
 pub mod payment;
 pub mod price;
+pub mod products;
 pub mod refund;
 pub mod report;
 pub mod sale_options;
@@ -47,7 +49,9 @@ pub use desired::DesiredState;
 pub use listing::{Listed, Listing};
 use mapping::{Candidate, Source};
 pub use message::{Content, Notice, RefundNotice};
+use names::{NamedRecord, RecordKind};
 use options::GatewayOptions;
+use products::{NewProduct, ProductPlan, ProductRequest};
 pub use report::{Report, ReportRequest};
 pub use sale_options::Target;
 use time_zone::ZoneOption;
@@ -84,6 +88,11 @@ pub trait Driver: Send + Sync {
 
     /// Whether the gateway applies [`mapping`]s, and implements [`Gateway::candidates`].
     fn has_mappings(&self) -> bool {
+        false
+    }
+
+    /// Whether the gateway implements [`Gateway::plan_products`] and [`Gateway::create_products`].
+    fn creates_products(&self) -> bool {
         false
     }
 
@@ -197,6 +206,10 @@ pub fn unsupported(message_type: MessageType) -> Failure {
     ))
 }
 
+fn creates_no_products() -> Failure {
+    Failure::Misconfigured("the service can't create products in this kind of ERP".to_owned())
+}
+
 /// The connection to one tenant's ERP.
 #[async_trait]
 pub trait Gateway: Send + Sync {
@@ -241,6 +254,26 @@ pub trait Gateway: Send + Sync {
     async fn candidates(&self, source: &Source, search: &str) -> Result<Vec<Candidate>, Failure> {
         let _ = (source, search);
         Ok(Vec::new())
+    }
+
+    /// The records of a kind that an option can refer to by code or name. It's empty if the ERP's
+    /// options take only ids.
+    async fn named_records(&self, kind: RecordKind) -> Result<Vec<NamedRecord>, Failure> {
+        let _ = kind;
+        Ok(Vec::new())
+    }
+
+    /// Finds out which of the requested products the ERP lacks, and changes nothing.
+    async fn plan_products(&self, request: ProductRequest<'_>) -> Result<ProductPlan, Failure> {
+        let _ = request;
+        Err(creates_no_products())
+    }
+
+    /// Creates products, each at most once however often it's called. Returns the codes that the
+    /// ERP still lacks, because it has given the product of an earlier call another code.
+    async fn create_products(&self, products: &[NewProduct]) -> Result<Vec<String>, Failure> {
+        let _ = products;
+        Err(creates_no_products())
     }
 
     /// The page of an order in the ERP's web interface. `None` if the ERP does not show the order.

@@ -61,6 +61,15 @@ impl Source {
         Some(parts.map_or((None, name.as_str()), |(sku, id)| (Some(sku), id)))
     }
 
+    /// The SKU of goods, if they have one.
+    #[must_use]
+    pub fn sku(&self) -> Option<&str> {
+        match self {
+            Source::Sku(sku) => Some(sku),
+            _ => self.as_variant()?.0,
+        }
+    }
+
     /// Parses the stored form.
     #[must_use]
     pub fn from_text(text: &str) -> Option<Source> {

@@ -24,6 +24,8 @@ pub enum Figure {
     Quantity(Decimal),
     /// The ERP keeps no stock of the product, as for a service.
     Untracked,
+    /// The service has created the product, or a part of this kit, and nobody has counted it yet.
+    Uncounted,
     /// Several products have this code.
     Ambiguous,
 }
@@ -42,11 +44,19 @@ pub struct ProductId {
 
 /// A product or a variation in a shop.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent facts, not states of one thing"
+)]
 pub struct Product {
     /// Its id in the shop.
     pub id: ProductId,
     /// The SKU that its order lines get, after the shop's mapping.
     pub sku: Option<String>,
+    /// Where `sku` comes from.
+    pub sku_origin: SkuOrigin,
+    /// Whether there is nothing to ship.
+    pub is_virtual: bool,
     /// What the shop calls it, such as `Shirt (S, red)`.
     pub title: Option<String>,
     /// How the shop counts it.
@@ -63,6 +73,17 @@ pub struct Product {
     pub has_open_choice: bool,
     /// Whether it has a SKU, but the mappings do not lead to one product of the ERP.
     pub is_unmapped: bool,
+}
+
+/// Where the SKU of a shop's product comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SkuOrigin {
+    /// The product itself.
+    Own,
+    /// The parent of a variation that has none.
+    Parent,
+    /// The shop's mapping.
+    Setting,
 }
 
 impl Product {

@@ -11,7 +11,7 @@ use crate::id::{ClientId, TenantId};
 pub const TARGET: &str = "security";
 
 /// The author of an entry that a CLI command has made.
-pub(crate) const COMMAND_LINE: &ClientId = &ClientId::from_static("command line");
+pub const COMMAND_LINE: &ClientId = &ClientId::from_static("command line");
 
 model::token_enum! {
     /// What has happened. The texts are stored.
@@ -30,6 +30,8 @@ model::token_enum! {
         PersonRemoved = "remove person",
         /// A connection was created or changed. The subject is its id, such as `erp`.
         ConnectionChanged = "change connection",
+        /// Products were created in the ERP. The subject is the code of one, or their number.
+        ProductsCreated = "create products",
     }
 }
 

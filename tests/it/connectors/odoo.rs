@@ -647,8 +647,8 @@ async fn another_database_drops_the_mappings_to_ids(world: World) {
             tenant 'acme' is connected to 'odoo'; 0 messages are pending
             mapped at the desk, which overrides the options: SKU OLD to ABC
             mapped at the desk, which overrides the options: 19 % tax to 14
-            set a product for shipping with --shipping-sku; without one, orders with shipping are rejected
-            set a product for rounding lines with --rounding-sku; without one, an order needs attention whenever the ERP rounds it differently from the shop
+            run 'erp create-products' or set --shipping-sku; without a product for shipping, orders with shipping are rejected
+            run 'erp create-products' or set --rounding-sku; without a product for rounding, an order needs attention if the ERP rounds it differently
             restart the service if it was already running when ORDERS_SECRET_HOOK was set
             ");
         }
@@ -691,8 +691,8 @@ async fn cli_sets_and_checks_an_odoo_connection(world: World) {
     // The most important advice comes first.
     assert_snapshot!(said, @"
     tenant 'acme' is connected to 'odoo'; 0 messages are pending
-    set a product for shipping with --shipping-sku; without one, orders with shipping are rejected
-    set a product for rounding lines with --rounding-sku; without one, an order needs attention whenever the ERP rounds it differently from the shop
+    run 'erp create-products' or set --shipping-sku; without a product for shipping, orders with shipping are rejected
+    run 'erp create-products' or set --rounding-sku; without a product for rounding, an order needs attention if the ERP rounds it differently
     restart the service if it was already running when ORDERS_SECRET_HOOK was set
     ");
     assert!(

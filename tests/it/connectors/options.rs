@@ -2,6 +2,7 @@
 
 use insta::assert_snapshot;
 use support::database::{Database, Dialect};
+use support::odoo::FakeOdoo;
 use support::ports::UNREACHABLE;
 use support::process;
 use support::relay::SECRET;
@@ -163,6 +164,68 @@ fn erp_change_keeps_what_it_does_not_name() {
     order-service: unknown time zone 'Mars'; use a name such as Europe/Berlin
     ");
     assert_eq!(operator.show(), expected);
+}
+
+#[test]
+fn journals_taxes_and_accounts_are_given_and_shown_by_code_or_name() {
+    let (operator, odoo) = (Operator::new(), FakeOdoo::start());
+    let access = format!(
+        "--kind odoo --url {} --secret-env {} --allow-private --database shop",
+        odoo.url(),
+        SECRET.0
+    );
+    operator.run(&format!(
+        "erp set {access} --journal stripe=CardPayments --journal bacs=bnk1 --journal cod=6 \
+         --pay-out-refunds --tax DE:19=19% --tax EU:0=0%EU --accept-revenue-account 7,account:8400"
+    ));
+    let stored = operator.stored_options().replace('\\', "");
+    for ids in [
+        r#""stripe":7"#,
+        r#""bacs":6"#,
+        r#""DE:19":14"#,
+        r#""EU:0":18"#,
+        "account:26",
+    ] {
+        assert!(stored.contains(ids), "{stored}");
+    }
+
+    // 26 is the ID of an income account, and the code of another account.
+    operator
+        .run("erp change --remove accept-revenue-account=account:8400 --remove journal=cod=BNK1");
+    let printed = operator.run("erp change --accept-revenue-account account:26");
+    assert!(
+        printed.ends_with("added: --accept-revenue-account account:8400\n"),
+        "{printed}"
+    );
+    assert_snapshot!(operator.show().replace(&access, "").trim(), @"--accept-revenue-account 7 --accept-revenue-account account:8400 --pay-out-refunds --target confirmed --payments note --journal stripe=CARD --journal bacs=BNK1 --tax DE:19=19% --tax 'EU:0=0% EU'");
+
+    let stored = operator.stored_options();
+    let errors = [
+        "--journal stripe=Stripe",
+        "--accept-revenue-account account:Revenue",
+    ]
+    .map(|change| {
+        operator
+            .try_run(&format!("erp change {change}"))
+            .expect_err(change)
+    });
+    assert_snapshot!(errors.concat(), @"
+    order-service: nothing was changed; --journal stripe=Stripe: the ERP has no journal with this code or name; it has BNK1 (Bank), CARD (Card payments)
+    order-service: nothing was changed; --accept-revenue-account account:Revenue: this could be 'Revenue' (ID 26) or 'Revenue' (ID 28); give what only one of them has
+    ");
+    assert_eq!(operator.stored_options(), stored);
+}
+
+#[test]
+fn a_name_is_refused_while_the_erp_cannot_be_asked() {
+    let operator = Operator::new();
+    operator.connect("odoo", "--database shop");
+
+    let error = operator
+        .try_run("erp change --journal stripe=BNK1")
+        .unwrap_err();
+
+    assert!(error.contains("could not look up the journal"), "{error}");
 }
 
 #[test]

@@ -135,7 +135,8 @@ impl Store {
         let products = self.cached.as_ref().unwrap_or(&self.products);
         let found = products
             .iter()
-            .filter(|(id, product)| is_included(**id) && parent(number(&product["parent_id"])));
+            .filter(|(id, product)| is_included(**id) && parent(number(&product["parent_id"])))
+            .filter(|(_, product)| parameter("sku").is_none_or(|sku| product["sku"] == *sku));
         let size: usize = parameter("per_page").map_or(10, |size| size.parse().expect("a number"));
         let (ids, listed): (Vec<&i64>, Vec<&Value>) =
             found.skip(size * (page - 1)).take(size).unzip();
@@ -201,6 +202,9 @@ impl Behaviour for Store {
             .collect();
         let id = |text: &str| text.parse::<i64>().expect("an id");
         match segments[..] {
+            ["products"] if url.query_pairs().any(|(name, _)| name == "sku") => {
+                self.list(&url, |_| true)
+            }
             ["products"] => self.list(&url, |parent| parent == 0),
             ["variations"] if !self.is_old => self.list(&url, |parent| parent != 0),
             ["products", of, "variations"] => self.list(&url, |parent| parent == id(of)),
@@ -212,6 +216,7 @@ impl Behaviour for Store {
             ["taxes"] => ok(&json!([
                 {"class": "standard", "country": "DE", "state": "", "rate": "19.0000"},
                 {"class": "reduced-rate", "country": "DE", "state": "", "rate": "7.0000"},
+                {"class": "reduced-rate", "country": "DE", "state": "", "rate": "0.0000", "postcodes": ["27498"]},
             ])),
             ["settings", "tax"] => {
                 let value = if self.has_gross_prices { "yes" } else { "no" };
@@ -276,6 +281,9 @@ impl Behaviour for Warehouse {
     fn execute(&mut self, request: &Request) -> String {
         if self.is_down {
             return http_response(502, "", "<title>Bad gateway</title>");
+        }
+        if !self.odoo.products.is_empty() {
+            return self.odoo.execute(request);
         }
         if request.body.contains("lst_price") {
             let product = |(sku, price): (&String, &String)| {

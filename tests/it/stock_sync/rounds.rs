@@ -385,7 +385,7 @@ async fn an_unknown_figure_writes_nothing_and_a_bad_product_blocks_no_other(worl
     let operator = world.caller(TENANT, "operator", &["operations:read", "orders:read"]);
     let listed = operator.get("/v1/issues").await.expect(200).text();
     assert_snapshot!(issue_texts(&listed), @"
-    Stock isn't being synced for some products (1 in total). SKUs: MISSING (only in the shop). Correct their SKUs, or turn off stock management for them in the shop. To leave them as they are, choose Done. The issue will reopen only if other products are affected. 'stock preview' lists them all.
+    Stock isn't being synced for some products (1 in total). SKUs: MISSING (only in the shop). Correct their SKUs, count new products in the ERP, or turn off stock management for them in the shop. To leave them as they are, choose Done. The issue will reopen only if other products are affected. 'stock preview' lists them all.
     The shop doesn't show the new stock levels for some products (1 in total). SKUs: LOCKED (Invalid ID.). The service keeps retrying. If this issue persists, ask your administrator to fix the causes in the list.
     ");
 

@@ -28,6 +28,7 @@ fn stock() -> Stock {
     let product = |code: &str, quantity: &str, components: &[(i64, &str)]| StockedProduct {
         code: (!code.is_empty()).then(|| code.to_owned()),
         quantity: quantity.parse().ok(),
+        is_uncounted: false,
         unit_sizes: Arc::new(match code {
             "TEA" => [("GRM".to_owned(), Decimal::ONE_THOUSAND)].into(),
             "EGG" => [(PIECE.to_owned(), Decimal::ONE / Decimal::from(12))].into(),

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 mod books;
 mod changes;
+mod created;
 mod customers;
 mod deliveries;
 mod external_ids;
@@ -134,6 +135,8 @@ pub struct Odoo {
     pub matches: Vec<Match>,
     /// The API user's keys.
     pub keys: Vec<Value>,
+    /// The products that were imported or that a test has added, with ids from 101.
+    pub products: Vec<Value>,
     /// Its contacts, as they were sent.
     pub partners: Vec<Value>,
     /// The notes posted on orders.
@@ -252,6 +255,9 @@ impl Odoo {
         let (model, method) = name
             .split_once('/')
             .ok_or_else(|| odoo_error(404, "werkzeug.exceptions.NotFound", "no route"))?;
+        if let Some(response) = self.about_created_products(name, sent) {
+            return Ok(response);
+        }
         match method {
             "context_get" => Ok(json!({"lang": "en_US", "tz": false, "uid": 5})),
             "default_get" => {
@@ -402,7 +408,15 @@ impl Odoo {
                 .collect(),
             "product.pricelist" => json!([{"id": 2, "name": "Default", "currency_id": [126, "EUR"]}]),
             "res.company" => json!([{"id": 1, "name": "Acme", "currency_id": [126, "EUR"], "country_code": "DE"}]),
-            "account.journal" => json!([{"id": 6}, {"id": 7}]),
+            "account.journal" => json!([
+                {"id": 6, "code": "BNK1", "name": "Bank", "type": "bank"},
+                {"id": 7, "code": "CARD", "name": "Card payments", "type": "bank"}
+            ]),
+            "account.account" => json!([
+                {"id": 26, "code": "8400", "name": "Revenue", "account_type": "income"},
+                {"id": 27, "code": "26", "name": "Buildings", "account_type": "asset_fixed"},
+                {"id": 28, "code": "8401", "name": "Revenue", "account_type": "income"}
+            ]),
             "res.users.apikeys" => json!(self.keys),
             "mail.message" => json!(self.notes),
             "account.payment" => json!(self.payments),
@@ -533,7 +547,12 @@ impl Odoo {
             .iter()
             .map(|line| text(&line["order_line/product_id/.id"]));
         let unknown = products
-            .into_iter()
+            .filter(|id| {
+                !self
+                    .products
+                    .iter()
+                    .any(|one| id.parse().ok() == one["id"].as_u64())
+            })
             .find(|id| !["", "1", "2", "5", "6", "7", "8", "9", "10", "11"].contains(id))?;
         Some(format!(
             "No matching record found for database id '{unknown}' in field 'Order Lines/Product'"

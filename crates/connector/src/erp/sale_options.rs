@@ -26,9 +26,9 @@ pub struct SaleOptions {
     /// What to do with payments that have no journal.
     #[arg(long, value_enum, default_value_t)]
     pub payments: Payments,
-    /// The journal for a payment method, such as card=7, or for a currency and method, such as
-    /// USD:card=8. Can be repeated.
-    #[arg(long = "journal", value_name = "[CURRENCY:]METHOD=ID")]
+    /// The journal for a payment method, such as card=BNK1, or for a currency and method, such as
+    /// USD:card=BNK2. Give its code, name or ID; Tryton needs the ID. Can be repeated.
+    #[arg(long = "journal", value_name = "[CURRENCY:]METHOD=JOURNAL")]
     #[serde(skip_serializing_if = "Vec::is_empty", with = "Named")]
     pub journals: Vec<Named>,
     /// The name of the shop's time zone.
@@ -313,7 +313,8 @@ impl Skus {
     }
 
     /// The configured codes of a kind, each with its rate if it is only for that rate.
-    fn of_kind(&self, kind: LineKind) -> Vec<(Option<Decimal>, &str)> {
+    #[must_use]
+    pub fn of_kind(&self, kind: LineKind) -> Vec<(Option<Decimal>, &str)> {
         let (for_each_rate, general): (&[KindCode], _) = match kind {
             LineKind::Product => (&[], None),
             LineKind::Shipping => (&self.shipping, None),

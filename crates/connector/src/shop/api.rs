@@ -85,6 +85,9 @@ pub trait ShopApi: Send + Sync {
     /// Those of these products (at most 100) that still exist. They have one `parent`.
     async fn products_by_id(&self, parent: Option<i64>, ids: &[i64]) -> ShopResult<Vec<Product>>;
 
+    /// The products that have this SKU in the shop itself, whatever its settings map.
+    async fn products_with_sku(&self, sku: &str) -> ShopResult<Vec<Product>>;
+
     /// Adds a quantity to the stock of each `(id, delta)`, and returns their results in order. The
     /// products (at most 100) have one `parent`. A delta of 0 reads a quantity past any cache.
     ///

@@ -32,6 +32,8 @@ pub struct StockedProduct {
     pub code: Option<String>,
     /// What [`Figure::Quantity`] describes. `None` if the ERP keeps no stock of the product.
     pub quantity: Option<Decimal>,
+    /// Whether `quantity` means nothing yet: see [`Figure::Uncounted`].
+    pub is_uncounted: bool,
     /// The size of its unit.
     pub unit_sizes: UnitSizes,
     /// For a kit, the id of each component, and how much of it one kit has in the component's unit.
@@ -68,6 +70,7 @@ impl Stock {
             .map(|(code, quantity)| StockedProduct {
                 code: Some(code),
                 quantity: Some(quantity),
+                is_uncounted: false,
                 unit_sizes: Arc::clone(&unit_sizes),
                 components: Vec::new(),
             });
@@ -166,6 +169,7 @@ impl Stock {
 
             let figure = match product.quantity {
                 None => Figure::Untracked,
+                Some(_) if self.has_uncounted_part(*id) => Figure::Uncounted,
                 Some(quantity) if product.components.is_empty() => {
                     Figure::Quantity(unit(product, quantity))
                 }
@@ -179,6 +183,11 @@ impl Stock {
                 .or_insert(figure);
         }
         figures
+    }
+
+    fn has_uncounted_part(&self, id: i64) -> bool {
+        let mut parts = self.parts(id).into_keys();
+        parts.any(|part| self.0.get(&part).is_some_and(|part| part.is_uncounted))
     }
 
     /// The number of kits that the scarcest component allows. `None` if no component is tracked.
@@ -263,6 +272,7 @@ mod tests {
         let product = |code: &str, quantity: &str, components: &[(i64, &str)]| StockedProduct {
             code: (!code.is_empty()).then(|| code.to_owned()),
             quantity: quantity.parse().ok(),
+            is_uncounted: false,
             unit_sizes: UnitSizes::default(),
             components: components
                 .iter()
@@ -329,6 +339,19 @@ mod tests {
     }
 
     #[test]
+    fn an_uncounted_product_leaves_its_kits_without_a_figure_too() {
+        let mut stock = stock();
+        stock.0.get_mut(&1).unwrap().is_uncounted = true;
+
+        let figures = stock.figures();
+        assert_eq!(
+            ["TEA", "TIN", "BOX"].map(|code| figures[code]),
+            [Figure::Uncounted; 3]
+        );
+        assert_eq!(figures["EGG"], Figure::Quantity(24.into()));
+    }
+
+    #[test]
     fn a_kit_takes_the_parts_of_its_bundle_once() {
         // Each line is `SKU` or `SKU<PARENT`, for one unit. A semicolon separates orders.
         for (orders, tea_eggs) in [
@@ -383,6 +406,7 @@ mod tests {
             let eggs = StockedProduct {
                 code: Some("EGG".to_owned()),
                 quantity: Some(decimal(on_hand)),
+                is_uncounted: false,
                 unit_sizes: Arc::new(sizes.into_iter().collect()),
                 components: Vec::new(),
             };

@@ -10,7 +10,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use clap::{ArgMatches, Args, Command};
 use connector::erp::mapping::{Candidate, Source};
+use connector::erp::names::{NamedRecord, RecordKind};
 use connector::erp::options::GatewayOptions;
+use connector::erp::products::{NewProduct, ProductPlan, ProductRequest};
 use connector::erp::{
     Capabilities, ChangeQuery, Changes, Driver, Gateway, MessageType, Outgoing, Verification,
 };
@@ -38,6 +40,8 @@ mod log_note;
 mod lookup;
 mod mapping;
 mod master_data;
+mod names;
+mod new_products;
 mod options;
 mod payment;
 mod period;
@@ -87,6 +91,10 @@ impl Driver for OdooDriver {
     }
 
     fn has_mappings(&self) -> bool {
+        true
+    }
+
+    fn creates_products(&self) -> bool {
         true
     }
 
@@ -237,6 +245,18 @@ impl Gateway for Odoo {
 
     async fn candidates(&self, source: &Source, search: &str) -> Result<Vec<Candidate>, Failure> {
         products::candidates(&self.api.fresh(), source, search).await
+    }
+
+    async fn named_records(&self, kind: RecordKind) -> Result<Vec<NamedRecord>, Failure> {
+        names::read(&self.api.fresh(), kind).await
+    }
+
+    async fn plan_products(&self, request: ProductRequest<'_>) -> Result<ProductPlan, Failure> {
+        new_products::plan(&self.fresh_session(), request).await
+    }
+
+    async fn create_products(&self, products: &[NewProduct]) -> Result<Vec<String>, Failure> {
+        new_products::create(&self.fresh_session(), products).await
     }
 
     async fn link(&self, reference: &str) -> Result<Option<Url>, Failure> {

@@ -55,10 +55,10 @@ pub(crate) struct Options {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) seller_charges_no_tax: bool,
     /// Post revenue at a tax rate, such as 7, to any account, or revenue at any tax to one account,
-    /// such as account:26. Can be repeated.
+    /// given by its code, name or ID, such as account:8400. Can be repeated.
     #[arg(
         long = "accept-revenue-account",
-        value_name = "RATE|account:ID",
+        value_name = "RATE|account:ACCOUNT",
         value_delimiter = ','
     )]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -160,7 +160,7 @@ impl GatewayOptions for Options {
         {
             return Err(format!(
                 "--accept-revenue-account needs a rate in percent, such as 7 or 5.5, or an \
-                 account's ID, such as account:26, not '{text}'"
+                 account, such as account:8400, not '{text}'"
             ));
         }
         check_names("--pricelist", &self.pricelists)?;

@@ -9,7 +9,7 @@ use model::json::Json;
 use serde_json::json;
 
 use crate::api::Reply;
-use crate::record::{CONTACT, SALE};
+use crate::record::{CONTACT, PRODUCT, SALE};
 use crate::session::Session;
 
 /// Without this group, Odoo hides and rejects the orders of customers who have a salesperson.
@@ -72,6 +72,14 @@ pub(crate) async fn check_accounting_right(
         )));
     }
     Ok(())
+}
+
+/// What the right to create products would add, if the API user lacks it. No order needs it.
+pub(crate) async fn on_creating_products(session: &Session<'_>) -> Result<Option<String>, Failure> {
+    let text = "'erp create-products' and the desk can create missing products if you add the \
+                group product.group_product_manager to the API user";
+    let is_denied = is_denied_to_create(session, PRODUCT).await?;
+    Ok(is_denied.then(|| text.to_owned()))
 }
 
 /// Verifies that the API user has [`ALL_SALES`].

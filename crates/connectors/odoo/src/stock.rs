@@ -3,6 +3,9 @@
 //! The figure is `qty_available - outgoing_qty`. `free_qty` ignores sales that are not reserved
 //! yet, and `virtual_available` includes goods that a supplier has yet to deliver. Odoo counts no
 //! quotation, so ours are subtracted here. The figure of a kit follows from its components.
+//!
+//! A product that the service has created shows no stock, although its goods are on the shelf. It
+//! has no figure until staff have counted it.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -21,8 +24,8 @@ use crate::lookup::{name_in, names_of};
 use crate::master_data::kit::{self, KitLine};
 use crate::master_data::units::Units;
 use crate::record::{PRODUCT, SALE, SALE_LINE, ids, is_set, linked_id};
-use crate::rights;
 use crate::session::Session;
+use crate::{new_products, rights};
 
 /// The records in one request.
 const PAGE: usize = 500;
@@ -68,6 +71,9 @@ struct Reader<'a> {
     units: Units,
     /// By the id of the unit.
     unit_sizes: HashMap<i64, UnitSizes>,
+    /// The products that have had an inventory adjustment. They're read before the quantities, so
+    /// that each of those includes its count.
+    counted: BTreeSet<i64>,
     stock: Stock,
 }
 
@@ -78,11 +84,19 @@ impl<'a> Reader<'a> {
             fields.push("is_kits");
         }
 
+        let is_count = json!([["is_inventory", "=", true], ["state", "=", "done"]]);
+        let has_count = json!([
+            ["stock_move_ids", "any", is_count],
+            ["active", "in", [true, false]]
+        ]);
+        let counted = session.api.search(PRODUCT, has_count, &["id"]).await?;
+
         Ok(Reader {
             session,
             fields,
             units: Units::all(session).await?,
             unit_sizes: HashMap::new(),
+            counted: ids(&counted).into_iter().collect(),
             stock: Stock::default(),
         })
     }
@@ -93,6 +107,11 @@ impl<'a> Reader<'a> {
         let kits: Vec<i64> = kits.filter_map(|one| id(one, &["id"])).collect();
         let kits = kit::lines_of(&self.session.api, &kits).await?;
 
+        let tracked = products.iter().filter(|one| is_set(one, "is_storable"));
+        let mut never_counted: Vec<i64> = tracked.filter_map(|one| id(one, &["id"])).collect();
+        never_counted.retain(|id| !self.counted.contains(id));
+        let uncounted = new_products::created_by_service(self.session, &never_counted).await?;
+
         for row in products {
             let id = id(row, &["id"]).ok_or_else(unreadable)?;
             let code = are_for_sale.then(|| row.text("default_code").ok_or_else(unreadable));
@@ -102,6 +121,7 @@ impl<'a> Reader<'a> {
             let product = StockedProduct {
                 code: code.transpose()?.map(str::to_owned),
                 quantity: unclaimed(row)?,
+                is_uncounted: uncounted.contains(&id),
                 unit_sizes: self.sizes_of(linked_id(row, "uom_id").unwrap_or_default()),
                 components: components.ok_or_else(unreadable)?,
             };

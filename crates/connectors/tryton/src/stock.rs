@@ -70,6 +70,7 @@ impl Session<'_> {
                 let product = StockedProduct {
                     code: Some(code.to_owned()),
                     quantity: on_hand(row)?,
+                    is_uncounted: false,
                     unit_sizes: Arc::clone(sizes),
                     components: Vec::new(),
                 };

@@ -1,5 +1,7 @@
 //! The client of a shop's REST API, with error messages that tell an operator what to do.
 
+use std::collections::BTreeMap;
+
 use async_trait::async_trait;
 use connector::Failure;
 use connector::erp::time_zone::Tz;
@@ -202,6 +204,22 @@ impl RestClient {
             .map(Some)
             .ok_or_else(|| unexpected_body(&response))
     }
+
+    /// The readable products of one request, by id.
+    async fn selected(
+        &self,
+        parent: Option<i64>,
+        selection: &str,
+    ) -> ShopResult<BTreeMap<i64, stock::Listed>> {
+        let collection = stock::collection(parent);
+        let entries = self.entries(&collection, selection, stock::PAGE).await?;
+
+        let readable = entries.into_iter().filter_map(|entry| match entry {
+            Entry::Readable(listed) => Some((listed.product.id.id, *listed)),
+            Entry::Unreadable(_) => None,
+        });
+        Ok(readable.collect())
+    }
 }
 
 #[async_trait]
@@ -377,16 +395,17 @@ impl ShopApi for RestClient {
     async fn products_by_id(&self, parent: Option<i64>, ids: &[i64]) -> ShopResult<Vec<Product>> {
         let ids: Vec<String> = ids.iter().map(i64::to_string).collect();
         let selection = format!("include={}", ids.join(","));
-        let entries = self
-            .entries(&stock::collection(parent), &selection, stock::PAGE)
-            .await?;
 
         // An unreadable product is not written, and the next listing reports it.
-        let readable = entries.into_iter().filter_map(|entry| match entry {
-            Entry::Readable(listed) => Some(listed.product),
-            Entry::Unreadable(_) => None,
-        });
-        Ok(readable.collect())
+        let readable = self.selected(parent, &selection).await?;
+        Ok(readable
+            .into_values()
+            .map(|listed| listed.product)
+            .collect())
+    }
+
+    async fn products_with_sku(&self, sku: &str) -> ShopResult<Vec<Product>> {
+        self.with_sku(sku).await
     }
 
     async fn adjust_stock(

@@ -51,7 +51,7 @@ pub(super) fn rates(body: &str) -> Option<Vec<Json>> {
 }
 
 /// The rate of each class at the shop's [`home`]. A rate that names the country replaces one for all
-/// countries.
+/// countries. An exception from the country's rate for some postcodes doesn't count.
 pub(super) fn rates_at(home: &str, rates: &[Json]) -> TaxRates {
     let (country, state) = home.split_once(':').unwrap_or((home, ""));
     let covers = |rate: &Json, field: &str, place: &str| {
@@ -64,6 +64,15 @@ pub(super) fn rates_at(home: &str, rates: &[Json]) -> TaxRates {
     let of_class = |class: &str| {
         let mut found = at_home.clone();
         found.retain(|rate| rate.text("class") == Some(class));
+
+        // Of the rates with one priority, the shop charges only the one that fits best.
+        let is_nationwide = |rate: &&&Json| !is_local(rate) && text(rate, "state").is_none();
+        let nationwide = found.iter().filter(is_nationwide);
+        let priorities: Vec<_> = nationwide
+            .filter(|rate| text(rate, "country").is_some())
+            .map(|rate| number(rate, "priority"))
+            .collect();
+        found.retain(|rate| !is_local(rate) || !priorities.contains(&number(rate, "priority")));
         if found.len() > 1 {
             found.retain(|rate| text(rate, "country").is_some());
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use connector::http::Response;
 use connector::outcome::shortened;
-use connector::stock::{Ordered, PIECE, Product, ProductId, ShopStock};
+use connector::stock::{Ordered, PIECE, Product, ProductId, ShopStock, SkuOrigin};
 use model::json::Json;
 use rust_decimal::Decimal;
 use serde_json::json;
@@ -32,7 +32,7 @@ pub(super) fn collection(parent: Option<i64>) -> String {
 /// Translation plugins add the field `lang`.
 pub(super) fn listing(collection: &str, selection: &str, size: usize) -> String {
     let fields = "id,parent_id,type,sku,manage_stock,stock_quantity,regular_price,sale_price,\
-                  tax_status,tax_class,attributes,lang,name";
+                  tax_status,tax_class,attributes,lang,name,virtual";
     let nonce = api::nonce();
     format!(
         "{collection}?{selection}&per_page={size}&orderby=id&order=asc&_fields={fields}&_={nonce}"
@@ -106,6 +106,11 @@ fn listed(entry: &Json, settings: &Settings) -> Option<Listed> {
         product: Product {
             id: ProductId { parent, id },
             sku,
+            sku_origin: match sku_entry {
+                Some(_) => SkuOrigin::Setting,
+                None => SkuOrigin::Own,
+            },
+            is_virtual: entry.get("virtual").and_then(Json::as_bool) == Some(true),
             title: text(entry, "name").map(String::from),
             stock,
             price: price::of_product(entry),
@@ -158,7 +163,12 @@ pub(super) fn products(mut catalogue: BTreeMap<i64, Listed>) -> Vec<Product> {
             .as_ref()
             .is_some_and(|entry| !entry.is_for_all_variants)
             && (product.has_variations || has_open_choice || shares_entry);
+        let has_sku_of_parent = parent.is_some_and(|parent| parent.product.sku == product.sku);
         Product {
+            sku_origin: match product.sku_origin {
+                SkuOrigin::Own if has_sku_of_parent => SkuOrigin::Parent,
+                origin => origin,
+            },
             title: whole_title(product, parent),
             language: product
                 .language

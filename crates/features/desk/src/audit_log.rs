@@ -111,6 +111,7 @@ fn security_row(action: Action, made: Decision) -> Row {
         Action::KeyRevoked => ("key revoked", format!("Client {subject}")),
         Action::PersonAdded => ("access granted", format!("Person {subject}")),
         Action::PersonRemoved => ("access removed", format!("Person {subject}")),
+        Action::ProductsCreated => ("created in the ERP", format!("Products: {subject}")),
         Action::ConnectionChanged => {
             let label = ConnectionId::from_text(&subject).map(|connection| connection.label());
             ("connection changed", label.unwrap_or(subject))

@@ -81,6 +81,15 @@ const NOTICES: &[(&str, &str)] = &[
     ),
     ("saved", "Mapping saved."),
     ("unmap", "Mapping removed."),
+    ("created", "Product created. No order was resent."),
+    (
+        "resent",
+        "Product created. Orders that were waiting for it are being resent.",
+    ),
+    (
+        "unconfirmed",
+        "The ERP didn't confirm the new product, so no order was resent. It's safe to try again.",
+    ),
     (
         "address",
         "Address saved. The history will show when it reaches the ERP.",

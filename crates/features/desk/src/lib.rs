@@ -31,6 +31,7 @@ mod mapping;
 mod message;
 mod money;
 mod money_form;
+mod new_product;
 mod order;
 mod orders;
 mod overview;
@@ -120,6 +121,8 @@ pub fn configure(service: &mut web::ServiceConfig) {
             .route("/mappings", request::page(mapping::list))
             .route("/mappings", request::form(mapping::save))
             .route("/mappings/edit", request::page(mapping::edit))
+            .route("/products", request::form(new_product::create))
+            .route("/products/new", request::page(new_product::show))
             .route("/connections", request::page(connections::show))
             .route("/connections", request::form(connections::test))
             .route("/connections/pause", request::form(connections::pause))

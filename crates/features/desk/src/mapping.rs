@@ -4,6 +4,7 @@
 use actix_web::HttpResponse;
 use askama::Template;
 use connector::erp::mapping::{Candidate, MAX_CANDIDATES, Source};
+use connector::erp::names::RecordKind;
 use connector::erp::text::attributes;
 use order_service::commands::Command;
 use order_service::commands::set_mapping::SetMapping;
@@ -11,7 +12,7 @@ use order_service::connections::connection::erp_mappings;
 use order_service::connections::connectors::Gateways;
 use order_service::db::{Db, DbError};
 use order_service::id::TenantId;
-use order_service::issues::dead_letters::{self, DeadLetterCursor};
+use order_service::issues::dead_letters;
 use order_service::problem::{Code, Problem};
 
 use super::command::{self, Decision, is_done_or_unnecessary, key_for};
@@ -22,10 +23,7 @@ use super::request::{DeskContext, html, redirect};
 use super::{queries, remote};
 
 /// Issues per query.
-const BATCH_SIZE: i64 = 500;
-
-/// How many of the waiting orders are listed.
-const SHOWN: usize = 20;
+const BATCH_SIZE: usize = 500;
 
 #[derive(Template)]
 #[template(path = "mappings.html")]
@@ -59,10 +57,6 @@ impl Form {
         candidates.len() >= MAX_CANDIDATES
     }
 
-    fn shown(&self) -> &[DeadLetterView] {
-        &self.waiting[..self.waiting.len().min(SHOWN)]
-    }
-
     fn button(&self) -> String {
         match self
             .waiting
@@ -79,10 +73,24 @@ impl Form {
 /// `GET /desk/mappings`.
 pub async fn list(context: DeskContext) -> Result<HttpResponse, Problem> {
     let (layout, stored) = context.read_with_layout(erp_mappings).await?;
-    let mappings = stored
+    let mut mappings: Vec<(Source, String)> = stored
         .all()
         .map(|(source, target)| (source, target.to_owned()))
         .collect();
+
+    // A tax is stored by its id, which is also what's shown while the ERP doesn't respond.
+    let is_tax = |source: &Source| matches!(source, Source::Tax(_));
+    if mappings.iter().any(|(source, _)| is_tax(source)) {
+        let taxes = remote::ask_erp(&context, async |erp| {
+            erp.named_records(RecordKind::Tax).await
+        });
+        let taxes = taxes.await?.unwrap_or_default();
+        for (_, target) in mappings.iter_mut().filter(|(source, _)| is_tax(source)) {
+            if let Some(tax) = taxes.iter().find(|tax| tax.id.to_string() == *target) {
+                target.clone_from(&tax.name);
+            }
+        }
+    }
     Ok(html(&List { layout, mappings }))
 }
 
@@ -94,7 +102,7 @@ pub async fn edit(context: DeskContext) -> Result<HttpResponse, Problem> {
     let gateways = context.gateways();
     let wanted = source.clone();
     let read = context.read_with_layout(move |db, tenant_id| {
-        let waiting = waiting_for(db, tenant_id, &wanted, &gateways)?;
+        let waiting = waiting_for(db, tenant_id, |one| *one == wanted, &gateways)?;
         let order = waiting
             .first()
             .map(|issue| queries::order(db, tenant_id, &issue.order.order_id))
@@ -170,23 +178,12 @@ pub async fn save(context: DeskContext) -> Result<HttpResponse, Problem> {
 
     let gateways = context.gateways();
     let waiting = context
-        .read(move |db, tenant_id| waiting_for(db, tenant_id, &source, &gateways))
+        .read(move |db, tenant_id| waiting_for(db, tenant_id, |one| *one == source, &gateways))
         .await?;
     if waiting.is_empty() {
         return Ok(redirect(&with_done("/desk/mappings", "saved")));
     }
-    let mut is_complete = true;
-    // Oldest first, so that the ERP gets the orders in their sequence.
-    for issue in waiting.iter().rev() {
-        let id = &issue.dead_letter.operation_id;
-        let since = issue.seen_at();
-        is_complete &= issue.safety.is_safe()
-            && is_done_or_unnecessary(
-                Decision::retry(&context, id, &since)
-                    .submit(&context, &key_for(&context, id))
-                    .await,
-            )?;
-    }
+    let is_complete = resend(&context, &waiting).await?;
     Ok(redirect(&with_done(
         "/desk/issues",
         if is_complete { "map" } else { "partly" },
@@ -203,25 +200,41 @@ fn source_of(context: &DeskContext) -> Result<Source, Problem> {
     Source::from_text(context.field("source")).ok_or_else(unknown)
 }
 
-/// Every issue whose last attempt lacked this mapping, newest first.
-fn waiting_for(
+/// Every issue whose last attempt lacked one of these mappings, newest first.
+pub fn waiting_for(
     db: &mut Db,
     tenant_id: &TenantId,
-    source: &Source,
+    is_meant: impl Fn(&Source) -> bool,
     gateways: &Gateways,
 ) -> Result<Vec<DeadLetterView>, DbError> {
+    let mut found = dead_letters::unmapped(db, tenant_id)?;
+    found.retain(|dead_letter| dead_letter.unmapped.as_ref().is_some_and(&is_meant));
+
     let mut waiting = Vec::new();
-    let mut after = None;
-    loop {
-        let mut batch = dead_letters::list(db, tenant_id, after.as_ref(), BATCH_SIZE)?;
-        let Some(last) = batch.last() else {
-            return Ok(waiting);
-        };
-        after = Some(DeadLetterCursor {
-            since: last.since,
-            operation_id: last.operation_id.clone(),
-        });
-        batch.retain(|dead_letter| dead_letter.unmapped.as_ref() == Some(source));
-        waiting.extend(dead_letter_view::read(db, tenant_id, batch, gateways)?);
+    for batch in found.chunks(BATCH_SIZE) {
+        waiting.extend(dead_letter_view::read(
+            db,
+            tenant_id,
+            batch.to_vec(),
+            gateways,
+        )?);
     }
+    Ok(waiting)
+}
+
+/// Resends those of these issues for which that is safe. Returns whether that was all of them.
+pub async fn resend(context: &DeskContext, waiting: &[DeadLetterView]) -> Result<bool, Problem> {
+    let mut is_complete = true;
+    // Oldest first, so that the ERP gets the orders in their sequence.
+    for issue in waiting.iter().rev() {
+        let id = &issue.dead_letter.operation_id;
+        let since = issue.seen_at();
+        is_complete &= issue.safety.is_safe()
+            && is_done_or_unnecessary(
+                Decision::retry(context, id, &since)
+                    .submit(context, &key_for(context, id))
+                    .await,
+            )?;
+    }
+    Ok(is_complete)
 }

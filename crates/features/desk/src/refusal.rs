@@ -8,7 +8,7 @@ use percent_encoding::percent_decode_str;
 
 use super::request::{DeskContext, desk_path, fields_of, problem_page, redirect};
 use super::typed::SentForm;
-use super::{address, connections, issues, mapping, message, order};
+use super::{address, connections, issues, mapping, message, new_product, order};
 
 /// The value of the parameter `done` after a form that was sent without a session.
 pub const EXPIRED: &str = "expired";
@@ -87,6 +87,7 @@ async fn show_again(form: DeskContext, back: &str, refusal: Option<&str>) -> Opt
         ["connections"] => connections::show(context).await,
         ["mappings"] => mapping::list(context).await,
         ["mappings", "edit"] => mapping::edit(context).await,
+        ["products", "new"] => new_product::show(context).await,
         _ => return None,
     };
     page.ok()

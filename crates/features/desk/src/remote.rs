@@ -1,4 +1,4 @@
-//! Calls to a remote system while an operator waits. They only read.
+//! Calls to a remote system while an operator waits. Each must be safe to abandon and to repeat.
 
 use std::fmt::Display;
 use std::time::Duration;

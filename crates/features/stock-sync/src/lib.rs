@@ -37,6 +37,7 @@ use rust_decimal::Decimal;
 use crate::syncs::{Ending, Lease};
 
 mod codes;
+pub mod new_products;
 pub mod plan;
 pub mod prices;
 mod report;

@@ -49,6 +49,8 @@ pub enum Unknown {
     OnlyInShop,
     /// The ERP keeps no stock of it.
     Untracked,
+    /// The service has created it in the ERP, where nobody has counted it yet.
+    Uncounted,
     /// Several products in the ERP have its SKU.
     AmbiguousInErp,
     /// Several products in the shop have its SKU, and each would sell the whole quantity.
@@ -71,6 +73,7 @@ impl Unknown {
             Unknown::NoSku => "no SKU",
             Unknown::OnlyInShop => "only in the shop",
             Unknown::Untracked => "the ERP does not track it",
+            Unknown::Uncounted => "not counted in the ERP yet",
             Unknown::AmbiguousInErp => "several products in the ERP",
             Unknown::AmbiguousInShop => "several products in the shop",
             Unknown::TranslationsDiffer => "its translations have different quantities",
@@ -202,6 +205,7 @@ fn quantities(
     let available = match figures.get(sku) {
         Some(Figure::Quantity(quantity)) => *quantity,
         Some(Figure::Untracked) => return Err(Unknown::Untracked),
+        Some(Figure::Uncounted) => return Err(Unknown::Uncounted),
         Some(Figure::Ambiguous) => return Err(Unknown::AmbiguousInErp),
         None => return Err(Unknown::OnlyInShop),
     };

@@ -280,18 +280,13 @@ fn list(db: &mut Db, erasure: &Erasure, out: &mut impl Write) -> Result<(), CliE
 
 /// Asks whether to erase this many orders, and fails unless the answer is yes.
 fn confirm(count: usize) -> Result<(), CliError> {
-    write!(
-        stderr(),
-        "Erase the personal data of {}? This cannot be undone. [y/N] ",
-        count_orders(count)
-    )?;
-
-    let mut answer = String::new();
-    stdin().read_line(&mut answer)?;
-    match answer.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err("nothing was erased".into()),
+    let orders = count_orders(count);
+    if super::ask(&format!(
+        "Erase the personal data of {orders}? This cannot be undone."
+    ))? {
+        return Ok(());
     }
+    Err("nothing was erased".into())
 }
 
 /// Such as `3 orders`.

@@ -17,12 +17,17 @@ use super::reconcile::{self, Reconcile};
 use super::{CliError, connection, hint, losses, open_existing, print_changes, report};
 
 mod change;
+mod create_products;
 mod given;
+mod names;
 mod options;
 mod test;
 mod waiting_invoices;
 
 use change::Changes;
+use create_products::CreateProducts;
+use given::GivenOption;
+use names::Names;
 use options::ErpOptions;
 pub(super) use options::explain_options;
 
@@ -42,6 +47,12 @@ pub(crate) enum Command {
     /// A repeatable option keeps its other values. For example, --tax 19=15 replaces only the
     /// mapping for 19%. If you change --url, repeat --allow-private if you still need it.
     Change(Change),
+    /// Create the products that Odoo lacks: those of the tenant's shops, and those for shipping,
+    /// fees, discounts and rounding.
+    ///
+    /// It lists them first, never changes an existing product, and is safe to repeat. It then offers
+    /// to resend the orders that were rejected for lack of these products.
+    CreateProducts(CreateProducts),
     /// Check that the ERP is reachable and accepts the credentials.
     Check(TenantName),
     /// List the ERP connections with their state and backlog.
@@ -89,8 +100,9 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<ExitCode, CliErro
     let mut db = open_existing(config)?;
     match command {
         Command::Set(args) => set(config, &mut db, &args)?,
-        Command::Show(TenantName { tenant }) => show(&mut db, &tenant)?,
-        Command::Change(args) => change(config, &mut db, &args)?,
+        Command::Show(TenantName { tenant }) => show(config, &mut db, &tenant)?,
+        Command::Change(args) => change(config, &mut db, &args.tenant, &args.changes)?,
+        Command::CreateProducts(args) => create_products::run(config, &mut db, &args)?,
         Command::Check(TenantName { tenant }) => {
             connection::check(config, &mut db, &tenant, Destination::Erp)?;
             waiting_invoices::print(&mut db, &tenant)?;
@@ -110,12 +122,13 @@ fn set(config: &Config, db: &mut Db, args: &Set) -> Result<(), CliError> {
     if !typed.iter().any(|option| option.name == TIME_ZONE)
         && let Some(zone) = connection::time_zone::inherited(config, db, &args.tenant)?
     {
-        typed.push(given::GivenOption {
+        typed.push(GivenOption {
             name: TIME_ZONE.to_owned(),
             value: Some(zone.name().to_owned()),
         });
     }
 
+    let typed = Names::read(config, &args.tenant, &typed).to_ids(&typed)?;
     let wanted = given::connection(&args.tenant, &typed)?;
     let after = given::of_connection(&wanted)?;
 
@@ -136,7 +149,7 @@ fn set(config: &Config, db: &mut Db, args: &Set) -> Result<(), CliError> {
         && let Some(current) = of_same_kind
     {
         let dropped = change::dropped(&before, &typed, &after);
-        let mut dropped: Vec<String> = dropped.iter().map(ToString::to_string).collect();
+        let mut dropped: Vec<String> = shown(config, &args.tenant, &before, dropped).collect();
         if given::check_complete(&current, &before).is_err() {
             dropped.push("options that this version doesn't know".to_owned());
         }
@@ -147,7 +160,8 @@ fn set(config: &Config, db: &mut Db, args: &Set) -> Result<(), CliError> {
     save(config, db, wanted)?;
 
     if may_lose_options {
-        for option in before.iter().filter(|option| !after.contains(option)) {
+        let removed = before.iter().filter(|option| !after.contains(option));
+        for option in shown(config, &args.tenant, &before, removed.collect()) {
             hint(format!("removed: {option}"));
         }
     }
@@ -155,6 +169,20 @@ fn set(config: &Config, db: &mut Db, args: &Set) -> Result<(), CliError> {
         connection::advise_restart(&name);
     }
     Ok(())
+}
+
+/// Some of a connection's stored options, as `erp show` prints them.
+fn shown(
+    config: &Config,
+    tenant: &TenantId,
+    all: &[GivenOption],
+    some: Vec<&GivenOption>,
+) -> impl Iterator<Item = String> + use<> {
+    let mut some: Vec<GivenOption> = some.into_iter().cloned().collect();
+    if some.iter().any(names::refers_to_record) {
+        some = Names::read(config, tenant, all).to_labels(&some);
+    }
+    some.into_iter().map(|option| option.to_string())
 }
 
 fn save(config: &Config, db: &mut Db, mut wanted: Connection) -> Result<(), CliError> {
@@ -171,30 +199,36 @@ fn save(config: &Config, db: &mut Db, mut wanted: Connection) -> Result<(), CliE
     Ok(())
 }
 
-fn show(db: &mut Db, tenant: &TenantId) -> Result<(), CliError> {
+fn show(config: &Config, db: &mut Db, tenant: &TenantId) -> Result<(), CliError> {
     let current = connection::existing(db, tenant, Destination::Erp)?;
 
     let options = given::of_connection(&current)?;
-    for option in &options {
+    for option in Names::read(config, tenant, &options).to_labels(&options) {
         report(option);
     }
     given::check_complete(&current, &options)
 }
 
-fn change(config: &Config, db: &mut Db, args: &Change) -> Result<(), CliError> {
-    let current = connection::existing(db, &args.tenant, Destination::Erp)?;
+fn change(
+    config: &Config,
+    db: &mut Db,
+    tenant: &TenantId,
+    changes: &Changes,
+) -> Result<(), CliError> {
+    let current = connection::existing(db, tenant, Destination::Erp)?;
     let before = given::of_connection(&current)?;
     given::check_complete(&current, &before)?;
 
-    let wanted = given::connection(&args.tenant, &args.changes.apply(&before)?)?;
+    let names = Names::read(config, tenant, &changes.add_to(before.clone(), &before));
+    let wanted = given::connection(tenant, &changes.with_ids(&before, &names)?.apply(&before)?)?;
     let after = given::of_connection(&wanted)?;
     save(config, db, wanted)?;
 
-    print_changes(&before, &after);
+    print_changes(&names.to_labels(&before), &names.to_labels(&after));
 
     // A running service uses the new options at once. It reads only its variables at the start.
     let added = after.iter().filter(|option| !before.contains(option));
-    for name in added.filter_map(given::GivenOption::secret_name) {
+    for name in added.filter_map(GivenOption::secret_name) {
         connection::advise_restart(name);
     }
     Ok(())

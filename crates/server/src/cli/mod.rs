@@ -24,7 +24,7 @@ pub(crate) mod stock;
 mod typed;
 
 use std::fmt::Display;
-use std::io::{IsTerminal, Write, stderr, stdout};
+use std::io::{IsTerminal, Write, stderr, stdin, stdout};
 
 use connector::Redactor;
 use connector::text::is_display_control;
@@ -122,6 +122,15 @@ pub(crate) fn report(line: impl Display) {
 /// Like [`report`], for standard error.
 pub(crate) fn hint(line: impl Display) {
     let _ = writeln!(stderr(), "{line}");
+}
+
+/// Asks a question on the terminal, and returns whether the answer is yes.
+fn ask(question: &str) -> Result<bool, CliError> {
+    write!(stderr(), "{question} [y/N] ")?;
+
+    let mut answer = String::new();
+    stdin().read_line(&mut answer)?;
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }
 
 /// A progress bar that counts orders. It is shown only on a terminal.

@@ -14,6 +14,7 @@ use crate::api::records;
 use crate::master_data::catalogue::Catalogue;
 use crate::master_data::{company, fiscal_position};
 use crate::options::Options;
+use crate::rights;
 use crate::session::Session;
 
 /// All advice, the most important first. Each sentence has one remedy.
@@ -25,15 +26,16 @@ pub(crate) async fn advice(session: &Session<'_>) -> Result<Vec<String>, Failure
     // What keeps some orders out of Odoo.
     advice.extend(open_choices(session).await?);
     if !has_product_for("shipping", session.options) {
-        let text = "set a product for shipping with --shipping-sku; without one, orders with \
-                    shipping are rejected";
+        let text = "run 'erp create-products' or set --shipping-sku; without a product for \
+                    shipping, orders with shipping are rejected";
         advice.push(text.to_owned());
     }
     if !has_product_for("rounding", session.options) {
-        let text = "set a product for rounding lines with --rounding-sku; without one, an order \
-                    needs attention whenever the ERP rounds it differently from the shop";
+        let text = "run 'erp create-products' or set --rounding-sku; without a product for \
+                    rounding, an order needs attention if the ERP rounds it differently";
         advice.push(text.to_owned());
     }
+    advice.extend(rights::on_creating_products(session).await?);
 
     // What puts revenue on a wrong account, or holds an invoice back.
     advice.extend(taxes::for_tax_free_orders(session).await?);

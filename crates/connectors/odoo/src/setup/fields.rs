@@ -20,7 +20,10 @@ const REQUIRED: Fields = &[
         "account.fiscal.position.account",
         "account_dest_id account_src_id position_id",
     ),
-    ("account.journal", "outbound_payment_method_line_ids type"),
+    (
+        "account.journal",
+        "code name outbound_payment_method_line_ids type",
+    ),
     (
         "account.move",
         "amount_residual amount_total amount_total_signed amount_untaxed commercial_partner_id \
@@ -92,7 +95,7 @@ const REQUIRED: Fields = &[
     ("stock.location", "usage"),
     (
         "stock.move",
-        "location_dest_usage location_id location_usage move_dest_ids move_orig_ids \
+        "is_inventory location_dest_usage location_id location_usage move_dest_ids move_orig_ids \
          origin_returned_move_id picking_id product_id product_uom_qty quantity sale_line_id state",
     ),
     (

@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 
 use connector::shop::{ShopError, ShopErrorKind, ShopResult};
-use connector::stock::{Catalogue, Progress};
+use connector::stock::{Catalogue, Product, Progress};
+use url::form_urlencoded::byte_serialize;
 
 use super::RestClient;
 use crate::stock::{self, Entry, Listed};
@@ -39,6 +40,28 @@ impl RestClient {
             products: stock::products(found.listed),
             unreadable: found.unreadable,
         })
+    }
+
+    /// The products and variations with a SKU, each as the whole catalogue would describe it.
+    pub(super) async fn with_sku(&self, sku: &str) -> ShopResult<Vec<Product>> {
+        let selection = format!("sku={}", String::from_iter(byte_serialize(sku.as_bytes())));
+        let mut found = self.selected(None, &selection).await?;
+
+        // That list has variations too, but names them differently and leaves out their parents.
+        let ids: Vec<_> = found.values().map(|listed| listed.product.id).collect();
+        for id in ids {
+            if let Some(parent) = id.parent {
+                found.extend(self.selected(None, &format!("include={parent}")).await?);
+                found.extend(
+                    self.selected(id.parent, &format!("include={}", id.id))
+                        .await?,
+                );
+            }
+        }
+
+        let mut products = stock::products(found);
+        products.retain(|product| product.sku.as_deref() == Some(sku));
+        Ok(products)
     }
 
     async fn list_variations(&self, found: &mut Found, progress: Progress<'_>) -> ShopResult<()> {

@@ -1,8 +1,10 @@
 //! Dead letters as the desk shows them: with their order, and whether a retry is safe.
 
 use connector::erp::Verification;
+use connector::erp::mapping::Source;
 use order_service::connections::connection::{self, Destination};
-use order_service::connections::connectors::Gateways;
+use order_service::connections::connectors::{self, Gateways};
+use order_service::connections::shop::{self, Shop};
 use order_service::db::{self, Db, DbError};
 use order_service::id::{OrderId, TenantId};
 use order_service::issues::dead_letters::{DeadLetter, Reason};
@@ -28,6 +30,8 @@ pub struct DeadLetterView {
     pub cause: String,
     /// The payment, reversal or refund that an operator has to look for in the ERP.
     pub money: Option<String>,
+    /// Whether it lacks a product that the service can read from its shop and create in the ERP.
+    pub lacks_shop_product: bool,
 }
 
 /// Builds the views of dead letters. Makes no network call: a gateway declares how it resolves
@@ -51,6 +55,15 @@ pub fn read(
             .find(|connection| connection.destination == to)
     };
     let gateway = connection(Destination::Erp).and_then(|erp| gateways.open(erp).ok());
+    let creates_products = connection(Destination::Erp)
+        .and_then(|erp| connectors::driver(&erp.kind))
+        .is_some_and(|driver| driver.creates_products());
+    let lacks_sku = |one: &DeadLetter| one.unmapped.as_ref().and_then(Source::sku).is_some();
+    let mut shops_with_products = Vec::new();
+    if creates_products && found.iter().any(lacks_sku) {
+        shops_with_products = shop::of_tenant(db, tenant_id)?;
+        shops_with_products.retain(Shop::has_api);
+    }
     let verification = |kind: Kind, channel: &str| -> Option<Verification> {
         match kind {
             Kind::Erp(message_type) => Some(gateway.as_ref()?.verification(message_type)),
@@ -91,6 +104,10 @@ pub fn read(
         views.push(DeadLetterView {
             cause: cause(&dead_letter),
             money,
+            lacks_shop_product: lacks_sku(&dead_letter)
+                && shops_with_products
+                    .iter()
+                    .any(|shop| shop.channel == order.channel),
             dead_letter,
             order,
             links,
@@ -185,6 +202,11 @@ impl DeadLetterView {
             return format!("{} Check {} first.", self.safety.text(), self.receiver());
         }
         match &self.dead_letter.unmapped {
+            Some(source) if self.lacks_shop_product => format!(
+                "The ERP has no single product for {}. Create it if it's new, or else map it to \
+                 the ERP's product.",
+                source.label()
+            ),
             // The mapping is the correction, whether the ERP has reported a rejection or a conflict.
             Some(source) => format!(
                 "Choose what the ERP uses for {}. {}",

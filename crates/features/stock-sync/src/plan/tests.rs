@@ -1,7 +1,7 @@
 //! The pure functions of a round, as tables.
 
 use connector::price_sync::ShopPrice;
-use connector::stock::{Figure, Product, ProductId, ShopStock};
+use connector::stock::{Figure, Product, ProductId, ShopStock, SkuOrigin};
 use rust_decimal::Decimal;
 
 use crate::plan::{StockFacts, Unknown, delta, plan};
@@ -14,6 +14,8 @@ fn product(id: i64, sku: &str, stock: ShopStock) -> Product {
         price: ShopPrice::Derived,
         title: None,
         language: None,
+        sku_origin: SkuOrigin::Own,
+        is_virtual: false,
         has_variations: false,
         has_open_choice: false,
         tax_class: None,

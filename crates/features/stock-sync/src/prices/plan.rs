@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::fmt;
 
+use connector::erp::products::EXTRA_NET_DIGITS;
 use connector::price_sync::{
     ErpPrice, ErpPrices, PriceBasis, PriceSettings, SalesPrice, ShopPrice, TaxRates,
 };
@@ -14,10 +15,6 @@ use crate::plan::is_one_product;
 
 /// With fewer changes than this, it is no surprise if they concern most products.
 const MANY_CHANGES: usize = 10;
-
-/// The digits that a computed net price has beyond those of its currency. 9.99 gross at 19 % is
-/// 8.395 net. Rounded to 8.39, the customer would pay 9.98.
-const EXTRA_NET_DIGITS: u32 = 2;
 
 /// What a round has read.
 #[derive(Clone, Debug)]
@@ -259,14 +256,18 @@ pub fn needs_rate(price: &SalesPrice, basis: PriceBasis) -> bool {
 /// A book has 7 % in the shop, and Odoo's default of 19 %. Its net price of 10.00 must not become
 /// 11.90, which is too small a change to need approval.
 fn has_other_rate(product: &Product, price: &SalesPrice, facts: &PriceFacts) -> bool {
-    let class = product.tax_class.as_ref();
-    let in_shop = match class.and_then(|class| facts.tax_rates.get(class)) {
-        Some(rate) => *rate,
-        None => (!facts.tax_rates.is_empty()).then_some(Decimal::ZERO),
-    };
-
+    let in_shop = rate_in_shop(product, &facts.tax_rates);
     let in_erp = price.tax.and_then(|tax| tax.rate);
     needs_rate(price, facts.settings.basis) && in_shop.is_some() && in_erp != in_shop
+}
+
+/// The rate that the shop charges on a product where it's based, if that is known.
+pub(crate) fn rate_in_shop(product: &Product, rates: &TaxRates) -> Option<Decimal> {
+    let class = product.tax_class.as_ref();
+    match class.and_then(|class| rates.get(class)) {
+        Some(rate) => *rate,
+        None => (!rates.is_empty()).then_some(Decimal::ZERO),
+    }
 }
 
 /// The ERP's price as the shop's staff would enter it: 10.00 net at 19 % is 11.90 in a shop with

@@ -7,6 +7,7 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, Error, FromArgMatches};
 use connector::erp::typed;
 
 use super::given::{self, GivenOption};
+use super::names::{Names, accepting_names};
 use super::options::{ALLOW_PRIVATE, URL, WEB_SHOP, all_options, overview};
 use crate::cli::CliError;
 
@@ -32,7 +33,7 @@ impl Args for Changes {
 
         let options = all_options()
             .into_iter()
-            .map(|(option, _)| on_its_own(&option).hide(true));
+            .map(|(option, _)| accepting_names(on_its_own(&option)).hide(true));
         command.arg(remove).args(options).after_help(overview())
     }
 
@@ -74,6 +75,37 @@ impl FromArgMatches for Changes {
 }
 
 impl Changes {
+    /// Changes that remove nothing.
+    pub(super) fn adding(added: Vec<GivenOption>) -> Changes {
+        let removed = Vec::new();
+        Changes { removed, added }
+    }
+
+    /// These changes in the stored form. `--remove` also accepts a value as `erp show` prints it.
+    pub(super) fn with_ids(
+        &self,
+        current: &[GivenOption],
+        names: &Names,
+    ) -> Result<Changes, CliError> {
+        let text = |option: &GivenOption| {
+            format!(
+                "{}={}",
+                option.name,
+                option.value.as_deref().unwrap_or_default()
+            )
+        };
+        let shown = names.to_labels(current);
+        let stored = |removed: &String| {
+            let place = shown.iter().position(|option| text(option) == *removed);
+            place.map_or_else(|| removed.clone(), |place| text(&current[place]))
+        };
+
+        Ok(Changes {
+            removed: self.removed.iter().map(stored).collect(),
+            added: names.to_ids(&self.added)?,
+        })
+    }
+
     /// The options that result from these changes. Removals come first, so `--remove warehouse
     /// --warehouse 2` leaves only that warehouse.
     pub(super) fn apply(&self, current: &[GivenOption]) -> Result<Vec<GivenOption>, CliError> {
@@ -103,7 +135,15 @@ impl Changes {
             }
             options.retain(|option| !is_named_by(option, removed));
         }
+        Ok(self.add_to(options, current))
+    }
 
+    /// Adds the new options to those of the `current` ones that are left.
+    pub(super) fn add_to(
+        &self,
+        mut options: Vec<GivenOption>,
+        current: &[GivenOption],
+    ) -> Vec<GivenOption> {
         // The permission to reach a private address was given for the old URL.
         let is_new_url = |option: &GivenOption| option.name == URL && !current.contains(option);
         if self.added.iter().any(is_new_url) {
@@ -113,7 +153,7 @@ impl Changes {
         let declared = all_options();
         options.retain(|old| !self.added.iter().any(|new| replaces(new, old, &declared)));
         options.extend(self.added.iter().cloned());
-        Ok(options)
+        options
     }
 }
 

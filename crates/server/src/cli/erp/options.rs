@@ -9,6 +9,7 @@ use order_service::connections::connectors::{driver, drivers};
 use order_service::id::TenantId;
 
 use super::given::{self, GivenOption};
+use super::names::accepting_names;
 use crate::cli::CliError;
 use crate::cli::connection::reject_unsupported;
 
@@ -24,6 +25,17 @@ pub(super) struct ErpOptions(ArgMatches);
 
 impl Args for ErpOptions {
     fn augment_args(command: Command) -> Command {
+        ErpOptions::declare(command).mut_args(accepting_names)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl ErpOptions {
+    /// Adds the options in the form in which they're stored.
+    fn declare(command: Command) -> Command {
         let names = PossibleValuesParser::new(drivers().iter().map(|driver| driver.name()));
         let kind = Arg::new(KIND)
             .long(KIND)
@@ -41,10 +53,6 @@ impl Args for ErpOptions {
             .into_iter()
             .map(|(option, kinds)| required_only_for(option, kinds).hide(true));
         command.arg(kind).args(options).after_help(overview())
-    }
-
-    fn augment_args_for_update(command: Command) -> Command {
-        Self::augment_args(command)
     }
 }
 
@@ -167,7 +175,7 @@ impl FromArgMatches for ErpOptions {
 impl ErpOptions {
     /// Parses arguments that have not come from the command line.
     pub(super) fn from_arguments(arguments: Vec<String>) -> Result<ErpOptions, CliError> {
-        let command = ErpOptions::augment_args(Command::new("erp set").no_binary_name(true));
+        let command = ErpOptions::declare(Command::new("erp set").no_binary_name(true));
 
         let matches = command.try_get_matches_from(arguments).map_err(|error| {
             // The first paragraph is the cause. The usage that follows is of another command.

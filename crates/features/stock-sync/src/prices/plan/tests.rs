@@ -1,7 +1,7 @@
 //! The planner of the price sync, as tables.
 
 use connector::price_sync::{ErpPrice, PriceBasis, PriceSettings, PriceTax, SalesPrice, ShopPrice};
-use connector::stock::{Catalogue, Product, ProductId, ShopStock};
+use connector::stock::{Catalogue, Product, ProductId, ShopStock, SkuOrigin};
 use model::money::Currency;
 use rust_decimal::Decimal;
 
@@ -23,6 +23,8 @@ fn product(id: i64, sku: &str, regular: &str, sale: &str) -> Product {
         },
         title: None,
         language: None,
+        sku_origin: SkuOrigin::Own,
+        is_virtual: false,
         has_variations: false,
         has_open_choice: false,
         tax_class: None,
