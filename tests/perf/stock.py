@@ -72,6 +72,8 @@ class Systems:
             return {"company_id": 1}
         if method == "account.tax/search_read":
             return [{"id": 1, "name": "19%", "amount": 19, "price_include": False}]
+        if method == "product.product/get_external_id":
+            return dict.fromkeys(body["ids"], "")
         if method != "product.product/search_read":
             return []
         after = body["domain"][0][2]

@@ -36,12 +36,24 @@ class Systems(stock.Systems):
     def shop(self, path: str, query: dict[str, str], body: Json | None) -> Any:
         if path == "orders":
             return []
+        if "sku" in query:
+            return [product for product in self.products.values() if product["sku"] == query["sku"]]
         if path != "webhooks":
             return super().shop(path, query, body)
         if body is None:
             return self.webhooks if query.get("page", "1") == "1" else []
         self.webhooks.append(body | {"id": len(self.webhooks) + 1})
         return self.webhooks[-1]
+
+    def odoo(self, method: str, body: Json) -> Any:
+        """Finds no product by its reference, so there is always one to create."""
+        if method == "res.company/search_read":
+            return [{"id": 1, "name": "Acme", "currency_id": [1, "EUR"], "account_sale_tax_id": [1, "19%"]}]
+        if method.endswith("/has_access"):
+            return True
+        if method == "product.product/search_read" and body["domain"][0][0] != "id":
+            return []
+        return super().odoo(method, body)
 
 
 def all_of(service: Service, *group: str) -> Iterator[str]:
@@ -215,6 +227,7 @@ class Commands:
         secret = "--secret-env ORDERS_SECRET_ERP"
         attempt("erp set --kind odoo", f"--url {url} --database x {secret}")
         attempt("shop set", f"{shop} --kind woocommerce {secret} --url {url} --api-key-env ORDERS_SECRET_API")
+        attempt("erp create-products")
         for group in ("stock", "prices"):
             for verb in ("preview", "enable", "disable") * REPEATS:
                 attempt(f"{group} {verb}", shop, times=1)

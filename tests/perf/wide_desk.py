@@ -152,7 +152,9 @@ class Desk:
         self.submit(form, outcome="accept", reason="Agreed.")
 
     def mapping(self) -> None:
-        """The sandbox has no mappings, so this needs another ERP."""
+        """The sandbox has no products or mappings, so this needs another ERP."""
+        link = "/desk/products/new?source=sku:ARTICLE-00000100&channel=shop"
+        self.timer.timed(name_of(link), partial(self.get, link))
         for target in ("SKU-1", ""):
             self.post("/desk/mappings", source="sku:MUG", target=target)
 
