@@ -95,6 +95,9 @@ pub enum Event {
     Answer,
     DeleteRefund,
     Hold,
+    /// Staff print a label and complete the order, which the shop takes as its payment too.
+    ShipFromShop,
+    /// A plugin or staff complete a paid order, wherever its goods are.
     Complete,
     CancelInShop,
     CancelAtDesk,

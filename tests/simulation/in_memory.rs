@@ -2,6 +2,7 @@
 //! this module only stands in for storage, idempotency keys and the relay.
 
 mod erp_side;
+mod shipping;
 
 use std::time::Duration;
 
@@ -97,6 +98,7 @@ pub struct Service {
     is_recheck_queued: bool,
     pub now: Timestamp,
     pub erp: Capabilities,
+    pub shipping: shipping::Shipping,
     bookkeeping: Bookkeeping,
     books_payments: bool,
     payments: Vec<RecordedPayment>,
@@ -141,6 +143,7 @@ impl Service {
                 bookkeeping.pay_out_refunds = setup.pays_out;
                 let like_odoo = Capabilities {
                     reverses_payments: false,
+                    validates_deliveries: true,
                     ..Capabilities::ALL
                 };
                 (like_odoo, setup.books_payments)
@@ -162,6 +165,7 @@ impl Service {
             now: Timestamp::default(),
             erp,
             bookkeeping,
+            shipping: shipping::Shipping::default(),
             books_payments,
             payments: Vec::new(),
             manual_bookings: Vec::new(),
@@ -409,6 +413,7 @@ impl Service {
         let mut facts = InboxFacts {
             shop: ShopFacts {
                 has_api: true,
+                shipped: self.shipping.statuses.clone(),
                 key_retention,
                 ..ShopFacts::default()
             },
@@ -421,6 +426,7 @@ impl Service {
             previous: Some(std::mem::replace(&mut self.snapshot, current.clone())),
             current,
             received_at: self.now,
+            shipment: self.shipping.shipment,
             now: self.now,
             ..InboxFacts::default()
         };
@@ -455,6 +461,7 @@ impl Service {
                 other => panic!("an imported order needs no {other:?}"),
             }
         };
+        self.shipping.decide(facts.shipment_after_event());
         self.store_issues(raised);
         self.checked_version = self.version;
         self.is_recheck_queued = false;

@@ -19,6 +19,7 @@ mod in_memory;
 mod oracle;
 mod public_api;
 mod regressions;
+mod shipped_from_shop;
 mod shop;
 mod snapshot;
 mod tax;

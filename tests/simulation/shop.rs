@@ -89,6 +89,10 @@ pub struct Shop {
     /// A removed line never comes back: the shop would give it another id.
     removed: [bool; 2],
     pub was_completed: bool,
+    /// When staff have shipped from the shop, each time with the pieces that were ordered then.
+    pub labels: Vec<(i64, Pieces)>,
+    /// The pieces that no refund had named when they last did so.
+    pub last_parcel: Pieces,
     pub modified_at: i64,
 }
 
@@ -113,6 +117,8 @@ impl Shop {
             was_edited: false,
             removed: [false; 2],
             was_completed: false,
+            labels: Vec::new(),
+            last_parcel: [0, 0],
             modified_at: 0,
         };
 
@@ -149,6 +155,7 @@ impl Shop {
             Event::DeleteRefund => self.delete_refund(),
             Event::Hold if self.is_active() => self.status = Status::OnHold,
             Event::Complete => self.complete(),
+            Event::ShipFromShop => self.ship(tick),
             Event::CancelInShop => self.status = Status::Cancelled,
             Event::Reopen => self.reopen(),
             _ => {}
@@ -331,6 +338,20 @@ impl Shop {
         if self.status == Status::Processing && self.paid_at.is_some() {
             self.status = Status::Completed;
             self.was_completed = true;
+        }
+    }
+
+    fn ship(&mut self, tick: i64) {
+        self.pay(tick);
+        if matches!(self.status, Status::Processing | Status::OnHold) && self.paid_at.is_some() {
+            self.status = Status::Completed;
+            self.was_completed = true;
+            self.labels.push((tick, self.ordered));
+
+            self.last_parcel = self.ordered;
+            for product in self.refunds.iter().filter_map(Refund::named_piece) {
+                self.last_parcel[product] = (self.last_parcel[product] - 1).max(0);
+            }
         }
     }
 

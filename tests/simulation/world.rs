@@ -10,7 +10,7 @@ use connector::shop::Snapshot;
 use ledger::{CancelledBy, LedgerEvent};
 
 use crate::erp::{ErpSale, Movement};
-use crate::generator::{BookingFault, Dispute, Erp, Event, Setup, Step, Webhook};
+use crate::generator::{BookingFault, Dispute, Event, Setup, Step, Webhook};
 use crate::in_memory::{Bug, Service, read};
 use crate::shop::{Shop, Status};
 use crate::snapshot::{PAYMENT_NAME, name_of_payout, time};
@@ -76,17 +76,6 @@ impl World {
             self.shop.paid_at.is_some() && self.service.snapshot.payment.is_none();
         if is_payment_unseen && event.changes_amount_to_pay() {
             self.poll_shop();
-        }
-
-        // If an ERP isn't sure to report its shipments, the service takes the shop's word that goods
-        // have left. It can't protect staff who complete an order earlier.
-        let has_parcel = self
-            .sale
-            .as_ref()
-            .is_some_and(|sale| !sale.parcels.is_empty());
-        if matches!(event, Event::Complete) && self.setup.erp == Erp::FollowsMessages && !has_parcel
-        {
-            return;
         }
 
         self.in_shop(step.webhook, |shop, tick| shop.play(event, tick));
@@ -289,7 +278,8 @@ impl World {
     /// or until the `fault` loses a response.
     fn run_workers(&mut self, fault: BookingFault) {
         let is_unchanged = self.at_rest.0 == self.service.version && self.at_rest.1 == self.sale;
-        if is_unchanged && !self.service.has_request_under_way() {
+        let is_busy = self.service.has_request_under_way() || self.service.shipping.is_busy();
+        if is_unchanged && !is_busy {
             return;
         }
 
@@ -304,9 +294,10 @@ impl World {
             if let Some(sale) = &mut self.sale {
                 self.service.relay_request(sale, fault);
             }
-            let has_lost_response = self.service.has_open_request();
+            let mut has_lost_response = self.service.has_open_request();
             if !has_lost_response {
                 self.service.relay(&mut self.sale);
+                has_lost_response = !self.service.relay_validation(self.sale.as_mut(), fault);
             }
             if let Some(sale) = &self.sale {
                 self.service.poll(sale);
@@ -321,7 +312,8 @@ impl World {
             if has_lost_response {
                 return;
             }
-            if self.service.version == version && !self.service.has_open_request() {
+            let is_busy = self.service.has_open_request() || self.service.shipping.is_busy();
+            if self.service.version == version && !is_busy {
                 self.at_rest = (version, self.sale.clone());
                 return;
             }

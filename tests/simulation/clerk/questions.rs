@@ -21,6 +21,11 @@ pub fn answer(
         return Some(Answer::SeparateMoney);
     }
 
+    // Only a shop that hasn't been set up to ship is asked, and it completes orders at any time.
+    if question.code == IssueCode::RefundedAfterCompletion {
+        return Some(Answer::ShipsFromErp);
+    }
+
     // The subject of every other question begins with our id of its refund, or with the subject under
     // which that refund was booked by hand.
     let key = question.subject.split('/').next()?;

@@ -13,7 +13,7 @@ use connector::erp::{DesiredState, MessageType};
 use ledger::booking::{Booking, BookingOptions, NextBooking, next_booking};
 use ledger::comparison::{AttributedMoney, Comparison, CustomerOrder, attribute};
 use ledger::sale::{Sale, reversal_name};
-use ledger::{Ledger, LedgerEvent, StateEvent};
+use ledger::{Fulfilment, Ledger, LedgerEvent, StateEvent};
 use order_service::id::OrderId;
 use order_service::issues::IssueCode;
 use order_service::orders::decision;
@@ -241,7 +241,9 @@ impl Service {
             mappings: Mappings::default(),
             ledger: self.ledger.clone(),
             erased: false,
-            is_current: self.outbox.is_empty() && self.open_request.is_none(),
+            is_current: self.outbox.is_empty()
+                && self.open_request.is_none()
+                && !self.shipping.has_open_request(),
             payments: self.payments.clone(),
             payouts: self.booking_options(&sale, last).payouts,
             attributed: self.attributed_money(&sale),
@@ -269,6 +271,9 @@ impl Service {
                 }
             };
             self.apply(&event).unwrap();
+            if self.ledger.fulfilment() == Fulfilment::Shipped {
+                self.shipping.shipment = None;
+            }
         }
     }
 
@@ -315,7 +320,11 @@ impl Service {
         causes: &Causes,
         has_order_changed: bool,
     ) {
-        let progress = if has_order_changed {
+        if !has_order_changed {
+            self.follow_shop(sale, &comparison);
+        }
+
+        let progress = if has_order_changed || self.shipping.has_open_request() {
             BookkeepingProgress::Waiting
         } else {
             let options = self.booking_options(sale, Some(&comparison));

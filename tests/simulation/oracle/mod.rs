@@ -156,6 +156,7 @@ impl Difference {
             C::CancelRejected
             | C::CancelledAfterShipping
             | C::RefundedButShipped
+            | C::RefundedAfterCompletion
             | C::ReopenedInErp
             | C::ReopenWaiting => &[
                 D::Status,

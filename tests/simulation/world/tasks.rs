@@ -64,6 +64,11 @@ impl World {
                 .extend(question.subject.parse::<i64>());
         }
         self.service.answer(question, answer);
+
+        if answer == Answer::ShipsFromErp {
+            self.service.shipping.answer(false);
+            self.service.recheck(&self.shop);
+        }
     }
 
     /// Tells the service of the refunds whose money has not gone back, and about which it has no
