@@ -17,10 +17,24 @@ const QUESTION: IssueCode = IssueCode::CompletedNotShipped;
 /// The most orders that the question lists by their IDs.
 const LISTED_ORDERS: usize = 80;
 
-/// Brings a shop's question up to date with its undecided orders, in the caller's transaction. A new
-/// question is raised only if it `is_due`.
-pub fn ask(db: &mut Db, shop: &Shop, is_due: bool) -> Result<(), DbError> {
-    if !is_due && of_shop::with_code(db, shop, QUESTION)?.is_empty() {
+/// What the caller of [`ask`] knows about an undecided order.
+#[derive(Clone, Copy, Debug)]
+pub struct Occasion {
+    /// Whether it's a reason to raise the question.
+    pub is_due: bool,
+    /// Whether it has changed, so that the list of an open question may be out of date.
+    pub has_changed: bool,
+}
+
+/// Raises, updates or ends a shop's question about its undecided orders, in the caller's transaction.
+pub fn ask(db: &mut Db, shop: &Shop, occasion: Occasion) -> Result<(), DbError> {
+    let is_open = !of_shop::with_code(db, shop, QUESTION)?.is_empty();
+    let needs_list = if is_open {
+        occasion.has_changed
+    } else {
+        occasion.is_due
+    };
+    if !needs_list {
         return Ok(());
     }
 

@@ -21,8 +21,8 @@ use crate::connections::{connectors, shop};
 use crate::db::schema::{attempts, claims, operations, outbox};
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::{ClientId, MessageId, OperationId, OrderId, TenantId};
-use crate::idempotency::operation;
 use crate::idempotency::tx::Tx;
+use crate::idempotency::{Retention, operation};
 use crate::issues::{self, Issue, IssueCode, of_erp};
 use crate::on_db;
 use crate::outbox::{
@@ -118,12 +118,25 @@ pub(crate) fn withdraw_notification(
     order: &OrderRow,
     kind: Kind,
 ) -> Result<(), DbError> {
-    let tenant_id = &tx.request.tenant_id;
+    let request = tx.request;
+    let (tenant_id, retention) = (&request.tenant_id, request.retention);
+    withdraw_outdated(tx.db, tenant_id, &order.order_id, kind, retention, tx.now)
+}
 
-    let operation_ids: Vec<OperationId> = on_db!(&mut *tx.db, |conn| diesel::update(
+/// Withdraws a locked order's messages of this kind that are waiting or dead letters, and completes
+/// their operations.
+pub fn withdraw_outdated(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order_id: &OrderId,
+    kind: Kind,
+    retention: Retention,
+    now: Timestamp,
+) -> Result<(), DbError> {
+    let operation_ids: Vec<OperationId> = on_db!(&mut *db, |conn| diesel::update(
         outbox::table
             .filter(outbox::tenant_id.eq(tenant_id))
-            .filter(outbox::order_id.eq(&order.order_id))
+            .filter(outbox::order_id.eq(order_id))
             .filter(outbox::kind.eq(kind))
             .filter(outbox::state.eq_any([State::Waiting, State::DeadLetter]))
     )
@@ -132,13 +145,13 @@ pub(crate) fn withdraw_notification(
     .get_results(conn))?;
 
     progress::update(
-        tx.db,
+        db,
         tenant_id,
         &operation_ids,
         operation::Status::Succeeded,
         None,
-        tx.request.retention,
-        tx.now,
+        retention,
+        now,
     )
 }
 

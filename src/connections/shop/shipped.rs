@@ -37,6 +37,8 @@ pub struct Claim {
     pub decision: Option<ShopShipment>,
     /// When the shop last changed the order.
     pub changed_at: Timestamp,
+    /// When that change arrived here.
+    pub received_at: Timestamp,
 }
 
 /// Finds the claim about an order, if there is one.
@@ -78,7 +80,8 @@ pub fn claim(
 
     let statuses = ShippedStatuses::read(&shop.settings);
     let has_status = match decision {
-        Some(_) => statuses.includes(&status),
+        // The inbox withdraws a decision if the shop takes it back, and a later status doesn't.
+        Some(_) => !statuses.candidates().is_empty(),
         // After a shipment, the status may be from that one, and the goods were added since.
         None => {
             order.fulfilment == Fulfilment::Open && statuses.candidates().contains(&status.as_str())
@@ -89,6 +92,7 @@ pub fn claim(
         shop,
         decision,
         changed_at: modified_at.unwrap_or(received_at).min(received_at),
+        received_at,
     }))
 }
 

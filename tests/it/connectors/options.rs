@@ -319,7 +319,7 @@ fn shop_change_keeps_the_settings_that_it_does_not_name() {
     --remove bought => order-service: the shop has no setting bought to remove; 'shop show' lists them
     --remove since => order-service: to change the import start date, rerun 'shop connect' or 'shop set' with --from
     --setting keyInUrl=true => order-service: to change keyInUrl, repeat 'shop connect' with --key-in-url=BOOL
-    --setting colour=red => order-service: unknown field `colour`, expected one of `bought`, `since`, `holdUntilPaid`, `shipUnpaid`, `registrationNumber`, `taxNumber`, `vatNumber`, `buyerOrderNumber`, `houseNumber`, `addressDetails`, `pickupPoint`, `noteFields`, `keyInUrl`, `manualRefunds`, `skus` at line 1 column 99
+    --setting colour=red => order-service: unknown field `colour`, expected one of `bought`, `shipped`, `since`, `holdUntilPaid`, `shipUnpaid`, `registrationNumber`, `taxNumber`, `vatNumber`, `buyerOrderNumber`, `houseNumber`, `addressDetails`, `pickupPoint`, `noteFields`, `keyInUrl`, `manualRefunds`, `skus` at line 1 column 99
     ");
 
     let shown = operator.run("shop show --channel web");

@@ -201,10 +201,18 @@ async fn a_lost_response_validates_nothing_twice(world: World) {
 #[db_test(either)]
 async fn a_status_that_is_taken_back_in_time_validates_nothing(world: World) {
     let business = Business::open(&world, SHIPS);
-    business.receive(1, "completed", 2).await;
-    business.save(1, "processing", 1).await;
+    business.save(1, "processing", 4).await;
+    business.receive(1, "completed", 3).await;
+    business.check().await;
+    assert_eq!(world.count("outbox WHERE state = 'waiting'"), 1);
 
+    business.save(1, "processing", 2).await;
     assert_eq!(business.effects(), [0, 0, 0]);
+
+    // A later status takes nothing back.
+    business.receive(1, "completed", 1).await;
+    business.save(1, "delivered", 0).await;
+    assert_eq!(business.effects(), [1, 1, 0]);
 }
 
 #[db_test(either)]

@@ -12,6 +12,9 @@ const SETTING: &str = "shipped";
 /// The status that a shop is asked about.
 const COMPLETED: &str = "completed";
 
+/// The status of an order that is waiting to be shipped.
+const PROCESSING: &str = "processing";
+
 /// The statuses that mean "shipped" in one shop. The default is that of a shop that hasn't said.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShippedStatuses(Option<Vec<String>>);
@@ -49,6 +52,13 @@ impl ShippedStatuses {
     #[must_use]
     pub fn includes(&self, status: &str) -> bool {
         self.0.iter().flatten().any(|listed| listed == status)
+    }
+
+    /// Whether this status says that the goods have yet to leave. Any other unlisted status may be a
+    /// later one, such as "delivered".
+    #[must_use]
+    pub fn rules_out(&self, status: &str) -> bool {
+        status == PROCESSING && !self.includes(status)
     }
 
     /// Whether completing an order means that its goods have left. `None` until the shop has said.

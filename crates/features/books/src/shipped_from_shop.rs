@@ -136,6 +136,7 @@ pub(crate) fn request(db: &mut Db, compared: ComparedOrder<'_>) -> Result<Valida
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(&order.order_id))
         .filter(outbox::kind.eq(Kind::Erp(MessageType::ShippedFromShop)))
+        .filter(outbox::state.ne(State::Withdrawn))
         .order((outbox::position.desc(), outbox::message_id.desc()))
         .select((outbox::message_id, outbox::state, outbox::payload))
         .first(conn)

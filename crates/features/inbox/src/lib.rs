@@ -28,6 +28,7 @@ use order_service::connections::shop::events::{self, Event, Source};
 use order_service::connections::shop::{self, Shop};
 use order_service::db::{Db, DbError, LOCK_WAIT, Pools, Timestamp};
 use order_service::id::ClientId;
+use order_service::issues::shipped_from_shop::Occasion;
 use order_service::issues::{self, IssueCode};
 use order_service::problem::Problem;
 
@@ -296,9 +297,12 @@ pub fn save_shop(db: &mut Db, mut shop: Shop) -> Result<(), DbError> {
     if settings_changed {
         process::end_issues_of_read_fields(db, &shop)?;
 
-        let is_known = ShippedStatuses::read(&shop.settings).is_known();
+        let occasion = Occasion {
+            is_due: ShippedStatuses::read(&shop.settings).is_known(),
+            has_changed: true,
+        };
         db.transaction(LOCK_WAIT, |db| {
-            issues::shipped_from_shop::ask(db, &shop, is_known)
+            issues::shipped_from_shop::ask(db, &shop, occasion)
         })?;
     }
     Ok(())

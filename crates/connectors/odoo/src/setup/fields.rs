@@ -64,7 +64,8 @@ const REQUIRED: Fields = &[
     ),
     (
         "res.company",
-        "account_sale_tax_id country_code currency_id name tax_calculation_rounding_method",
+        "account_sale_tax_id country_code currency_id name stock_move_email_validation \
+         tax_calculation_rounding_method",
     ),
     ("res.country", "code"),
     ("res.country.group", "country_ids"),
@@ -102,11 +103,12 @@ const REQUIRED: Fields = &[
         "stock.picking",
         "date_done location_dest_id location_id name note partner_id picking_type_code printed sale_id state",
     ),
+    ("stock.move", "has_tracking picked"),
     ("uom.uom", "factor parent_path"),
 ];
 
 const OF_CARRIERS: Fields = &[
-    ("delivery.carrier", "name"),
+    ("delivery.carrier", "delivery_type integration_level name"),
     (
         "stock.picking",
         "carrier_id carrier_tracking_ref carrier_tracking_url",

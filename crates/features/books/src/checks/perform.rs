@@ -101,9 +101,12 @@ impl Performer<'_> {
             let is_open = ours.sale.as_ref().is_some_and(|sale| !sale.is_finished)
                 && ours.facts.ledger.stop().is_none();
             let is_settled = comparison.is_some() && verdict.is_some();
-            let is_due = is_open && is_settled && ours.is_claim_overdue();
+            let occasion = shipped_from_shop::Occasion {
+                is_due: is_open && is_settled && ours.is_claim_overdue(),
+                has_changed: !is_settled || ours.check.checked_at < Some(claim.received_at),
+            };
             let shop = claim.shop.clone();
-            let ask = move |db: &mut Db| shipped_from_shop::ask(db, &shop, is_due);
+            let ask = move |db: &mut Db| shipped_from_shop::ask(db, &shop, occasion);
             self.write(move |db| db.transaction(db::LOCK_WAIT, ask))
                 .await?;
         }

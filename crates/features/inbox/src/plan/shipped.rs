@@ -24,9 +24,9 @@ impl InboxFacts {
             return Some(ShopShipment::Confirmed);
         }
 
-        let is_taken_back = !current.deleted
-            && (current.stage == Stage::Purchased || current.on_hold)
-            && !self.shop.shipped.includes(&current.status);
+        let is_taken_back = current.on_hold
+            || current.stage == Stage::Cancelled
+            || self.shop.shipped.rules_out(&current.status);
         if is_taken_back {
             return None;
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use connector::erp::MessageType;
 use connector::shop::Topic;
 use ledger::Fulfilment;
 use order_service::connections::shop::events::{self, Source};
@@ -9,9 +10,12 @@ use order_service::connections::shop::snapshots::{self, ShopOrder};
 use order_service::connections::shop::{OrderKey, shipped};
 use order_service::db::{self, Db, DbError};
 use order_service::id::TenantId;
+use order_service::idempotency::Retention;
 use order_service::issues::{self, Issue, IssueCode, IssueState, of_shop};
+use order_service::orders::lifecycle;
 use order_service::orders::rows::order::{self, OrderRow, dates};
 use order_service::orders::rows::order_check;
+use order_service::outbox::Kind;
 
 use super::{EventJob, checkout, legacy};
 use crate::erasure;
@@ -73,6 +77,12 @@ impl EventJob<'_> {
                         dates::mark_completed_in_shop(db, &key.tenant_id, &ours.order_id)?;
                     }
 
+                    let retention = Retention {
+                        response_ttl: ttl,
+                        key_retention,
+                    };
+                    check_goods_again(db, &key.tenant_id, &facts, retention)?;
+
                     // Another process may have completed the event, and then its result counts.
                     let next_event_id = events::first_pending(db, &key)?;
                     if next_event_id.as_ref() != Some(&event.event_id) {
@@ -113,7 +123,10 @@ impl EventJob<'_> {
                         ..row
                     };
                     applied_snapshots::save(db, &key, &row)?;
-                    follow_shipment(db, &key, &facts)?;
+                    let shipment = facts.shipment_after_event();
+                    if shipment != facts.shipment {
+                        shipped::decide(db, &key, shipment)?;
+                    }
 
                     // Only an open issue needs the snapshot of an erased order.
                     if is_erased && lifetime.is_some() {
@@ -186,22 +199,27 @@ impl EventJob<'_> {
     }
 }
 
-/// Stores whether the order has shipped from the shop, and lets its check act on that.
-fn follow_shipment(db: &mut Db, key: &OrderKey, facts: &InboxFacts) -> Result<(), DbError> {
-    let shipment = facts.shipment_after_event();
-    let has_changed = shipment != facts.shipment;
-    if has_changed {
-        shipped::decide(db, key, shipment)?;
+/// Makes the order's check due if the shop now says something else about its open goods. A request
+/// to validate their delivery is withdrawn, and that check decides whether to repeat it.
+fn check_goods_again(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    facts: &InboxFacts,
+    retention: Retention,
+) -> Result<(), DbError> {
+    let Some(ours) = &facts.ours else {
+        return Ok(());
+    };
+    let has_news = facts.shipment_after_event() != facts.shipment || facts.needs_check_of_goods();
+    if !has_news || ours.ledger.fulfilment() == Fulfilment::Shipped {
+        return Ok(());
     }
 
-    if let Some(ours) = &facts.ours
-        && ours.ledger.fulfilment() != Fulfilment::Shipped
-        && (has_changed || facts.needs_check_of_goods())
-    {
-        let now = db.now()?;
-        order_check::invalidate(db, &key.tenant_id, &ours.order_id, now)?;
-    }
-    Ok(())
+    order::lock(db, tenant_id, &ours.order_id)?;
+    let now = db.now()?;
+    let request = Kind::Erp(MessageType::ShippedFromShop);
+    lifecycle::withdraw_outdated(db, tenant_id, &ours.order_id, request, retention, now)?;
+    order_check::invalidate(db, tenant_id, &ours.order_id, now)
 }
 
 /// For how long an order's snapshot is kept from now on. `None` means that it does not expire.
