@@ -63,8 +63,9 @@ impl Line {
 }
 
 /// The commands with which the service only queues a message. That message has its own entry.
-const QUEUEING_COMMANDS: [&str; 4] = [
+const QUEUEING_COMMANDS: [&str; 5] = [
     "orders.settle",
+    "orders.validate_delivery",
     "orders.announce_rejection",
     order_service::orders::paid_in_erp::ANNOUNCE_PAYMENT,
     order_service::orders::progress::ANNOUNCE_RESULT,
