@@ -31,7 +31,7 @@ use crate::orders::rows::order;
 ///
 /// Each condition repeats the predicate of a partial index, and `CROSS JOIN` keeps SQLite from
 /// starting with a large table. For a `UNION` without `ALL`, it would read all orders in the order
-/// of their key.
+/// of their key. `$4` is no condition of the join, because Citus refuses a join that is always false.
 const LINES: &str = "\
     SELECT l.order_id, l.line_no, l.sku, l.qty, l.document FROM ( \
         SELECT tenant_id, order_id FROM outbox \
@@ -54,16 +54,18 @@ const LINES: &str = "\
             UNION ALL SELECT tenant_id, order_id, operation_id, status FROM orders \
             WHERE tenant_id = $1 AND created_at >= $3) AS recent \
     ) AS o CROSS JOIN operations AS p CROSS JOIN order_lines AS l \
-    LEFT JOIN stock AS s ON s.tenant_id = $1 AND s.tenant_id = l.tenant_id AND s.sku = l.sku AND $4 \
+    LEFT JOIN stock AS s ON s.tenant_id = $1 AND s.tenant_id = l.tenant_id AND s.sku = l.sku \
     WHERE o.order_id <> $2 AND o.status NOT IN ('cancelled', 'rejected') \
     AND p.tenant_id = $1 AND p.tenant_id = o.tenant_id AND p.operation_id = o.operation_id \
     AND l.tenant_id = o.tenant_id AND l.order_id = o.order_id AND l.kind = 'product' \
     AND ( \
-        (p.completed_at >= COALESCE(s.read_at, $3) AND p.completed_at >= $3) \
+        (p.completed_at >= COALESCE(CASE WHEN $4 THEN s.read_at END, $3) AND p.completed_at >= $3) \
         OR EXISTS (SELECT 1 FROM operations AS r WHERE r.tenant_id = $1 AND r.order_id = o.order_id \
-            AND r.command = 'orders.reopen' AND r.completed_at >= COALESCE(s.read_at, $3) AND r.completed_at >= $3) \
+            AND r.command = 'orders.reopen' AND r.completed_at >= COALESCE(CASE WHEN $4 THEN s.read_at END, $3) \
+            AND r.completed_at >= $3) \
         OR EXISTS (SELECT 1 FROM audit_log AS i WHERE i.tenant_id = $1 \
-            AND i.target_operation_id = o.operation_id AND i.created_at >= COALESCE(s.read_at, $3) AND i.created_at >= $3))";
+            AND i.target_operation_id = o.operation_id AND i.created_at >= COALESCE(CASE WHEN $4 THEN s.read_at END, $3) \
+            AND i.created_at >= $3))";
 
 /// The amendments that need an operator. The ERP has their orders, so only what they add is pending.
 const DEAD_LETTER_AMENDMENTS: &str = "\
