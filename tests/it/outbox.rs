@@ -41,7 +41,8 @@ async fn order_at_message_limit_can_still_be_cancelled(world: World) {
     world.database().execute(
         "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 998) \
          INSERT INTO outbox (tenant_id, message_id, operation_id, kind, order_id, position, state, payload, created_at) \
-         SELECT tenant_id, 'msg_' || n, 'op_' || n, 'payment.received', order_id, 2, 'waiting', '{}', created_at FROM outbox, numbers",
+         SELECT tenant_id, 'msg_' || n, 'op_' || n, 'payment.received', order_id, 2, 'waiting', '{}', created_at \
+         FROM outbox, numbers WHERE tenant_id = 'acme'",
     );
     let payment =
         json!({"orderId": order_id, "amount": "0.01", "currency": "EUR", "method": "card"});
@@ -75,7 +76,8 @@ async fn rejected_cancels_stop_at_two_thousand_messages(world: World) {
     world.database().execute(
         "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 1998) \
          INSERT INTO outbox (tenant_id, message_id, operation_id, kind, order_id, position, state, payload, created_at) \
-         SELECT tenant_id, 'msg_' || n, 'op_' || n, 'order.cancelled', order_id, 2, 'delivered', '{}', created_at FROM outbox, numbers",
+         SELECT tenant_id, 'msg_' || n, 'op_' || n, 'order.cancelled', order_id, 2, 'delivered', '{}', created_at \
+         FROM outbox, numbers WHERE tenant_id = 'acme'",
     );
     for (key, status) in [("last", 200), ("more", 409)] {
         world.database().execute(

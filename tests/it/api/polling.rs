@@ -104,7 +104,7 @@ async fn a_poll_lists_100_attempts_and_a_page_shares_500_among_its_messages(worl
         "UPDATE outbox SET attempts = 120; \
          WITH RECURSIVE n (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM n WHERE n < 120) \
          INSERT INTO attempts (tenant_id, message_id, number, started_at, trace_id) \
-         SELECT tenant_id, message_id, n, created_at, '' FROM outbox, n",
+         SELECT tenant_id, message_id, n, created_at, '' FROM outbox, n WHERE tenant_id = 'acme'",
     );
 
     // This operation has no message, so it takes no share.

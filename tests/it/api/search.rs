@@ -284,8 +284,8 @@ async fn a_common_value_is_found_in_old_orders_too(world: World) {
     orders_by_hand(world.database(), 1_100);
     world.database().execute(&format!(
         "UPDATE orders SET customer_id = 'cus_123'; \
-         INSERT INTO order_names SELECT orders.tenant_id, name, orders.order_id \
-         FROM order_names, orders WHERE orders.order_id <> '{old}'"
+         INSERT INTO order_names SELECT tenant_id, name, orders.order_id \
+         FROM order_names JOIN orders USING (tenant_id) WHERE orders.order_id <> '{old}'"
     ));
 
     let shop = world.shop();

@@ -225,7 +225,7 @@ async fn an_internal_error_rolls_back_and_leaks_nothing(world: World) {
     // A constraint that the program does not know of: no waiting helps, so this is no 503.
     world
         .database()
-        .execute("CREATE UNIQUE INDEX one_of_a_kind ON outbox (kind)");
+        .execute("CREATE UNIQUE INDEX one_of_a_kind ON outbox (tenant_id, kind)");
     let failed = shop
         .post("/v1/orders", "two", &smallest())
         .await

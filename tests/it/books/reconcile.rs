@@ -154,9 +154,10 @@ async fn a_thousand_orders(world: &World) {
         "{numbers} INSERT INTO orders (tenant_id, order_id, client_id, operation_id, channel, external_order_id, currency, \
              status, reference, erp_reference, paid_amount, document, version, created_at, updated_at) \
          SELECT tenant_id, 'ord_' || n, client_id, operation_id, channel, CAST(n AS TEXT), currency, 'confirmed', \
-             'web/' || n, 'SO-' || n, paid_amount, document, version, created_at, updated_at FROM orders, numbers; \
+             'web/' || n, 'SO-' || n, paid_amount, document, version, created_at, updated_at \
+         FROM orders, numbers WHERE tenant_id = 'acme'; \
          {numbers} INSERT INTO order_lines (tenant_id, order_id, line_no, kind, sku, qty, document) \
-         SELECT tenant_id, 'ord_' || n, line_no, kind, sku, qty, document FROM order_lines, numbers"
+         SELECT tenant_id, 'ord_' || n, line_no, kind, sku, qty, document FROM order_lines, numbers WHERE tenant_id = 'acme'"
     ));
     // Nobody hands the model over.
     world

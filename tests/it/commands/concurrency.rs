@@ -1,10 +1,6 @@
 //! Concurrent commands with different keys on the same stock or order: no overselling, no
 //! overpayment and no deadlock.
 
-use std::time::Duration;
-
-use diesel::connection::SimpleConnection;
-use diesel::{Connection, PgConnection};
 use futures_util::future::{join, join_all, join4};
 use futures_util::{StreamExt, stream};
 use reqwest::Method;
@@ -17,10 +13,8 @@ use support::database::Dialect;
 use support::db_test;
 use support::http::{Caller, Response, send};
 use support::process::Process;
-use support::wait::eventually;
+use support::transaction::{OpenTransaction, until_waiting};
 use support::world::World;
-
-const SOON: Duration = Duration::from_mins(3);
 
 /// The statuses of the answers, in order of size.
 fn statuses(answers: &[Response]) -> Vec<u16> {
@@ -213,11 +207,10 @@ async fn a_cancel_and_a_reservation_of_the_same_order_leave_no_stock_held(world:
 async fn a_client_that_does_not_wait_for_its_key_still_gets_past_a_locked_row(world: World) {
     let warehouse = warehouse(&world);
     put(&warehouse, "ABC", "s1", "1").await.expect(201);
-    let mut holder =
-        PgConnection::establish(world.database().url()).expect("the database takes connections");
-    holder
-        .batch_execute("BEGIN; SELECT * FROM stock FOR UPDATE")
-        .expect("the row is free");
+    let holder = OpenTransaction::begin(
+        world.database(),
+        "SELECT * FROM stock WHERE tenant_id = 'acme' FOR UPDATE",
+    );
 
     let request = warehouse
         .request(Method::POST, "/v1/reservations")
@@ -225,14 +218,8 @@ async fn a_client_that_does_not_wait_for_its_key_still_gets_past_a_locked_row(wo
     let body = json!({"items": [{"sku": "ABC", "qty": 1}]});
     let reserving = send(request.header("Prefer", "wait=0").json(&body));
     let freeing = async {
-        eventually(SOON, "the command to wait for the row", async || {
-            let waiting = "SELECT 1 AS waits FROM pg_locks WHERE NOT granted";
-            (!world.rows(waiting).is_empty()).then_some(())
-        })
-        .await;
-        holder
-            .batch_execute("ROLLBACK")
-            .expect("the transaction is open");
+        until_waiting(world.database(), 1).await;
+        holder.roll_back();
     };
     let (reserved, ()) = join(reserving, freeing).await;
     reserved.expect(201);

@@ -103,7 +103,8 @@ async fn no_reservation_adds_up_more_than_half_a_million_lines_in_matrix(world: 
     reserve("1", &[("ABC", "1")]).await.expect(201);
     world.database().execute(
         "WITH RECURSIVE numbers (n) AS (SELECT 2 UNION ALL SELECT n + 1 FROM numbers WHERE n < 499999) \
-         INSERT INTO reservation_lines SELECT tenant_id, reservation_id, n, sku, 1, held_until FROM reservation_lines, numbers",
+         INSERT INTO reservation_lines SELECT tenant_id, reservation_id, n, sku, 1, held_until \
+         FROM reservation_lines, numbers WHERE tenant_id = 'acme'",
     );
     reserve("2", &[("DEF", "1")]).await.expect(201);
     assert_eq!(

@@ -167,7 +167,7 @@ async fn requests_in_opposite_orders_do_not_deadlock(world: World) {
         .expect(200);
     let blocker = OpenTransaction::begin(
         world.database(),
-        "SELECT 1 FROM stock WHERE sku = 'M' FOR UPDATE",
+        "SELECT 1 FROM stock WHERE tenant_id = 'acme' AND sku = 'M' FOR UPDATE",
     );
 
     let bulk_calls = join_all([

@@ -39,7 +39,7 @@ async fn assert_paused(world: &World, shop: &Caller, operation_id: &str) -> Stri
     );
 
     let circuit_open = world
-        .rows("SELECT pause_reason, counted_attempts FROM connections, outbox WHERE paused_until IS NOT NULL");
+        .rows("SELECT pause_reason, counted_attempts FROM connections JOIN outbox USING (tenant_id) WHERE paused_until IS NOT NULL");
     assert_eq!(
         circuit_open,
         [json!({"pause_reason": attempt["detail"], "counted_attempts": 0})]

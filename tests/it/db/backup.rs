@@ -522,16 +522,19 @@ async fn a_restore_that_was_cut_off_before_the_constraints_is_not_served(world: 
     text(&process::run(restored.url(), &["restored"], &[]));
     // So far a parallel restore has come, while it is still at the largest table.
     let unique = "INDEX orders_tenant_id_channel_external_order_id_key";
-    let without_primary_key = format!(
-        "CREATE UNIQUE {unique} ON orders (tenant_id, channel, external_order_id); ALTER TABLE orders DROP CONSTRAINT orders_pkey CASCADE"
-    );
-    for change in [format!("DROP {unique}"), without_primary_key] {
-        restored.execute(&change);
+    let without_primary_key = vec![
+        format!("CREATE UNIQUE {unique} ON orders (tenant_id, channel, external_order_id)"),
+        "ALTER TABLE orders DROP CONSTRAINT orders_pkey CASCADE".to_owned(),
+    ];
+    for change in [vec![format!("DROP {unique}")], without_primary_key] {
+        for statement in &change {
+            restored.execute(statement);
+        }
         assert!(
             !process::run(restored.url(), &["restored"], &[])
                 .status
                 .success(),
-            "{change}"
+            "{change:?}"
         );
     }
 }

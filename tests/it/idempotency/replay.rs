@@ -89,9 +89,9 @@ async fn a_disconnect_at_any_point_leaves_nothing_or_a_whole_order(world: World)
         leaving.send(&request[..point]);
         drop(leaving);
         let half = "SELECT order_id FROM orders WHERE \
-            NOT EXISTS (SELECT 1 FROM outbox WHERE outbox.order_id = orders.order_id) OR \
-            NOT EXISTS (SELECT 1 FROM operations WHERE operations.order_id = orders.order_id) OR \
-            NOT EXISTS (SELECT 1 FROM order_lines WHERE order_lines.order_id = orders.order_id)";
+            NOT EXISTS (SELECT 1 FROM outbox WHERE tenant_id = orders.tenant_id AND order_id = orders.order_id) OR \
+            NOT EXISTS (SELECT 1 FROM operations WHERE tenant_id = orders.tenant_id AND order_id = orders.order_id) OR \
+            NOT EXISTS (SELECT 1 FROM order_lines WHERE tenant_id = orders.tenant_id AND order_id = orders.order_id)";
         assert_eq!(
             world.rows(half),
             Vec::<Value>::new(),

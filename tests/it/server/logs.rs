@@ -70,7 +70,7 @@ async fn each_request_has_one_line_without_a_body_or_a_secret(world: World) {
             .header("traceparent", trace(number).0);
         send(request).await.expect(status);
     }
-    database.execute("CREATE UNIQUE INDEX one_of_a_kind ON outbox (kind)");
+    database.execute("CREATE UNIQUE INDEX one_of_a_kind ON outbox (tenant_id, kind)");
     let request = shop
         .command(Method::POST, "/v1/orders", "three", &order)
         .header("traceparent", trace(6).0);

@@ -72,6 +72,18 @@ pub fn clock_plus(database: &Database, seconds: i64) -> String {
 /// Adds `count` finished commands of the tenant `acme` whose windows end `replay` and `remember`
 /// seconds from now; their keys are `<prefix>-1`, `<prefix>-2` and so on.
 pub fn seed(database: &Database, prefix: &str, count: u32, replay: i64, remember: i64) {
+    seed_for(database, "acme", prefix, count, replay, remember);
+}
+
+/// Like [`seed`], for any tenant.
+pub fn seed_for(
+    database: &Database,
+    tenant: &str,
+    prefix: &str,
+    count: u32,
+    replay: i64,
+    remember: i64,
+) {
     let (replay, remember) = (clock_plus(database, replay), clock_plus(database, remember));
     let now = clock_plus(database, 0);
     let numbers = format!(
@@ -81,12 +93,12 @@ pub fn seed(database: &Database, prefix: &str, count: u32, replay: i64, remember
     database.execute(&format!(
         "{numbers} INSERT INTO claims \
          (tenant_id, client_id, command, idempotency_key, fingerprint, operation_id, created_at) \
-         SELECT 'acme', 'shop', 'orders.create', '{prefix}-' || number, 'v1:00', 'op_{prefix}_' || number, {now} \
+         SELECT '{tenant}', 'shop', 'orders.create', '{prefix}-' || number, 'v1:00', 'op_{prefix}_' || number, {now} \
          FROM numbers; \
          {numbers} INSERT INTO operations \
          (tenant_id, operation_id, client_id, command, idempotency_key, status, response_status, response_content_type, \
          response_body, field_digests, trace_id, created_at, updated_at, completed_at, replay_until, retain_until) \
-         SELECT 'acme', 'op_{prefix}_' || number, 'shop', 'orders.create', '{prefix}-' || number, 'succeeded', 201, \
+         SELECT '{tenant}', 'op_{prefix}_' || number, 'shop', 'orders.create', '{prefix}-' || number, 'succeeded', 201, \
          'application/json', '{{}}', '{{}}', '00', {now}, {now}, {now}, {replay}, {remember} FROM numbers"
     ));
 }

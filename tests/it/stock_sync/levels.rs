@@ -101,7 +101,8 @@ async fn an_order_that_is_reopened_or_entered_by_hand_after_the_figure_is_pendin
     // The operation of the report stands in for a reopening that has completed since.
     world.database().execute(
         "DELETE FROM audit_log; UPDATE operations SET command = 'orders.reopen', \
-         order_id = (SELECT order_id FROM orders) WHERE command = 'stock.put'",
+         order_id = (SELECT order_id FROM orders WHERE tenant_id = 'acme') \
+         WHERE tenant_id = 'acme' AND command = 'stock.put'",
     );
     assert_eq!(level(&client).await, ["10", "2", "0", "8"]);
 }

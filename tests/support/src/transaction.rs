@@ -7,6 +7,7 @@ use diesel::connection::SimpleConnection;
 use diesel::{Connection, PgConnection, SqliteConnection};
 use order_service::idempotency::claim::operation_id;
 
+use super::citus;
 use super::database::{Database, Dialect};
 use super::wait::eventually;
 use super::world::{CLIENT, TENANT};
@@ -86,14 +87,19 @@ impl OpenTransaction {
 
 /// Waits until this many statements are blocked on a lock. PostgreSQL only.
 pub async fn until_waiting(database: &Database, statements: i64) {
+    // On Citus, a statement waits for a row on the worker that has it.
+    let sessions = if citus::is_enabled() {
+        "citus_stat_activity"
+    } else {
+        "pg_stat_activity"
+    };
+    let waiting =
+        format!("{sessions} WHERE datname = current_database() AND wait_event_type = 'Lock'");
+
     eventually(
         LIMIT,
         &format!("{statements} statements that wait for a lock"),
-        async || {
-            let waiting = "SELECT count(*) AS found FROM pg_stat_activity \
-                       WHERE datname = current_database() AND wait_event_type = 'Lock'";
-            (database.rows(waiting)[0]["found"] == statements).then_some(())
-        },
+        async || (database.count(&waiting) == statements).then_some(()),
     )
     .await;
 }

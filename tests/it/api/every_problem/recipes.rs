@@ -89,7 +89,7 @@ const FULL: Step = Step::Sql(
     "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 1000) \
      INSERT INTO outbox (tenant_id, message_id, operation_id, kind, order_id, position, state, payload, created_at) \
      SELECT tenant_id, order_id || n, order_id || n, 'payment.received', order_id, 2, 'delivered', 'null', created_at \
-     FROM orders, numbers WHERE order_id = '{orderId}'",
+     FROM orders, numbers WHERE tenant_id = 'acme' AND order_id = '{orderId}'",
 );
 /// The ERP has rejected the order of the step before.
 const REJECTED: Step = Step::Sql(

@@ -224,8 +224,10 @@ impl<'a> Contradiction<'a> {
             name => name.to_owned(),
         });
         let columns = columns.collect::<Vec<_>>().join(", ");
+        // Citus accepts these statements only one at a time.
+        database.execute(&format!("ALTER TABLE {table} RENAME TO whole_{table}"));
         database.execute(&format!(
-            "ALTER TABLE {table} RENAME TO whole_{table}; CREATE VIEW {table} AS SELECT {columns} FROM whole_{table}"
+            "CREATE VIEW {table} AS SELECT {columns} FROM whole_{table}"
         ));
         Self { database, table }
     }
@@ -233,8 +235,8 @@ impl<'a> Contradiction<'a> {
     /// Puts the table back.
     pub fn end(self) {
         let table = self.table;
-        self.database.execute(&format!(
-            "DROP VIEW {table}; ALTER TABLE whole_{table} RENAME TO {table}"
-        ));
+        self.database.execute(&format!("DROP VIEW {table}"));
+        self.database
+            .execute(&format!("ALTER TABLE whole_{table} RENAME TO {table}"));
     }
 }

@@ -338,7 +338,10 @@ async fn a_check_that_finds_nothing_new_takes_no_lock_on_its_order(world: World)
     run_round(&world).await;
     assert_eq!(open_issues(&world), ["net_sale_differs"]);
 
-    let _locked = OpenTransaction::begin(world.database(), "SELECT FROM orders FOR UPDATE");
+    let _locked = OpenTransaction::begin(
+        world.database(),
+        "SELECT FROM orders WHERE tenant_id = 'acme' FOR UPDATE",
+    );
     world
         .database()
         .execute("UPDATE order_checks SET due_at = ordered_at, checked_at = NULL");

@@ -147,7 +147,7 @@ async fn killed_after_response_before_recording(world: World) {
     // A concurrent transaction holds the locks that recording needs: the rows, and on SQLite
     // the file.
     let hold = match world.dialect() {
-        Dialect::Postgres => "SELECT 1 FROM orders FOR UPDATE",
+        Dialect::Postgres => "SELECT 1 FROM orders WHERE tenant_id = 'acme' FOR UPDATE",
         Dialect::Sqlite => "SELECT 1",
     };
     let concurrent = OpenTransaction::begin(world.database(), hold);

@@ -241,7 +241,8 @@ async fn operation_lists_latest_hundred_attempts(world: World) {
     world.database().execute(
         "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 150) \
          INSERT INTO attempts (tenant_id, message_id, number, started_at, trace_id) \
-         SELECT tenant_id, message_id, n, created_at, trace_id FROM outbox, numbers; UPDATE outbox SET attempts = 150",
+         SELECT tenant_id, message_id, n, created_at, trace_id FROM outbox, numbers WHERE tenant_id = 'acme'; \
+         UPDATE outbox SET attempts = 150",
     );
     let attempts = operation(&shop, &operation_id).await["erp"]["attempts"].take();
     assert_eq!(

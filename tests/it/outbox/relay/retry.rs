@@ -269,7 +269,7 @@ async fn wrong_key_opens_breaker_and_spends_no_attempts(world: World) {
     let (_, second) = create(&shop, "2").await;
     assert_eq!(relay.step().await, 0, "while it is paused nothing is sent");
     let paused = world
-        .rows("SELECT pause_reason, counted_attempts FROM connections, outbox WHERE position = 1");
+        .rows("SELECT pause_reason, counted_attempts FROM connections JOIN outbox USING (tenant_id) WHERE position = 1");
     assert_eq!(paused[0]["counted_attempts"], 0);
     let reason = paused[0]["pause_reason"]
         .as_str()

@@ -8,7 +8,7 @@ use diesel::{RunQueryDsl, sql_query};
 use insta::assert_snapshot;
 use order_service::db::Db;
 
-use super::{DAY, FORGOTTEN, SPENT, assert_whole, connect, order, seed, sweep};
+use super::{DAY, FORGOTTEN, SPENT, assert_whole, connect, order, seed, seed_for, sweep};
 use support::database::Database;
 use support::db_test;
 use support::http::Caller;
@@ -19,15 +19,6 @@ use support::world::World;
 
 /// A sweep in the background takes less than a second; this is for one that never comes.
 const LIMIT: Duration = Duration::from_mins(3);
-
-/// Gives the seeded rows of a prefix to another tenant.
-fn give_to(database: &Database, tenant: &str, prefix: &str) {
-    for table in ["claims", "operations"] {
-        database.execute(&format!(
-            "UPDATE {table} SET tenant_id = '{tenant}' WHERE idempotency_key LIKE '{prefix}-%'"
-        ));
-    }
-}
 
 fn bodies_kept(world: &World) -> usize {
     world
@@ -40,9 +31,8 @@ async fn batches_are_limited_and_tenants_alternate(world: World) {
     world.shop();
     world.caller("zeta", "shop", &["orders:read"]);
     seed(world.database(), "a", 7, -60, DAY);
-    seed(world.database(), "z", 4, -60, DAY);
+    seed_for(world.database(), "zeta", "z", 4, -60, DAY);
     seed(world.database(), "fresh", 5, 60, DAY);
-    give_to(world.database(), "zeta", "z");
     let batches = sweep(world.database(), 3);
     let done: Vec<_> = batches
         .iter()
@@ -238,8 +228,7 @@ async fn the_cli_counts_and_cleans_while_the_service_runs(world: World) {
     world.caller("idle", "shop", &["orders:read"]);
     seed(world.database(), "spent", 4, -60, DAY);
     seed(world.database(), "old", 3, -DAY, -60);
-    seed(world.database(), "z", 2, -60, DAY);
-    give_to(world.database(), "zeta", "z");
+    seed_for(world.database(), "zeta", "z", 2, -60, DAY);
     shop.post("/v1/orders", "key-1", &order(Some("1")))
         .await
         .expect(201);
@@ -315,7 +304,7 @@ const PATIENT: &str = "SET LOCAL idle_in_transaction_session_timeout = 0";
 fn while_locked<T>(database: &Database, lock: &str, work: impl FnOnce() -> T) -> T {
     connect(database)
         .transaction(Duration::from_secs(5), |db| {
-            let Db::Postgres(postgres) = db else {
+            let (Db::Postgres(postgres) | Db::Citus(postgres)) = db else {
                 panic!("rows are locked on PostgreSQL alone")
             };
             sql_query(PATIENT).execute(postgres.connection())?;
@@ -333,13 +322,14 @@ async fn locked_rows_are_skipped(world: World) {
         // The body of the key that cannot be forgotten is past its window, too.
         (
             "spent",
-            "SELECT 1 FROM claims WHERE idempotency_key = 'old-2' FOR UPDATE",
+            "SELECT 1 FROM claims WHERE tenant_id = 'acme' AND idempotency_key = 'old-2' FOR UPDATE",
             2,
             4,
         ),
         (
             "later",
-            "SELECT 1 FROM operations WHERE idempotency_key IN ('old-2', 'later-1') FOR UPDATE",
+            "SELECT 1 FROM operations WHERE tenant_id = 'acme' \
+             AND idempotency_key IN ('old-2', 'later-1') FOR UPDATE",
             0,
             2,
         ),
@@ -376,7 +366,7 @@ async fn requests_are_served_during_a_slow_cleanup(world: World) {
     }
     // A batch that does not come to its end holds the rows as this transaction does.
     let mut db = connect(world.database());
-    let Db::Postgres(postgres) = &mut db else {
+    let (Db::Postgres(postgres) | Db::Citus(postgres)) = &mut db else {
         panic!("this test is for PostgreSQL")
     };
     let conn = postgres.connection();
@@ -384,7 +374,7 @@ async fn requests_are_served_during_a_slow_cleanup(world: World) {
         .execute(conn)
         .expect("a transaction begins");
     sql_query(PATIENT).execute(conn).expect("it is a setting");
-    sql_query("SELECT 1 FROM claims, operations FOR UPDATE")
+    sql_query("SELECT 1 FROM claims JOIN operations USING (tenant_id) WHERE tenant_id = 'acme' FOR UPDATE")
         .execute(conn)
         .expect("nobody holds these rows");
 
