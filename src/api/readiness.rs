@@ -151,7 +151,7 @@ fn probe(db: &mut Db) -> Result<Probed, DbError> {
 pub fn probe_write(db: &mut Db) -> Result<(), DbError> {
     // On Citus a write tests only one worker, which says nothing about the other tenants.
     if matches!(db, Db::Citus(_)) {
-        return Ok(());
+        return execute_padded(db, "SELECT 1");
     }
 
     db.transaction(db::LOCK_WAIT, |db| {
@@ -175,8 +175,12 @@ fn touch_tables(db: &mut Db) -> Result<(), DbError> {
     .map(|table| {
         format!("INSERT INTO {table} (tenant_id) SELECT tenant_id FROM {table} WHERE 1 = 0;")
     });
-    // Padded to a full Ethernet frame, like an order, because a tunnel with a wrong MTU drops only
-    // those (RFC 2923).
-    let statements = format!("{:<1500}", reads.concat() + &writes.concat());
+    execute_padded(db, &(reads.concat() + &writes.concat()))
+}
+
+/// Sends the statements in a full Ethernet frame, like an order, because a tunnel with a wrong MTU
+/// drops only those (RFC 2923).
+fn execute_padded(db: &mut Db, statements: &str) -> Result<(), DbError> {
+    let statements = format!("{statements:<1500}");
     Ok(on_db!(db, |conn| conn.batch_execute(&statements))?)
 }
