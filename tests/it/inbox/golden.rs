@@ -15,11 +15,11 @@ const GOLDEN: &str = include_str!("golden.txt");
 /// The fingerprint shows the body of a new order. Other bodies hold its random id.
 const COMMANDS: &str = "SELECT command, idempotency_key, response_status, \
     CASE WHEN command = 'orders.create' THEN ( \
-        SELECT fingerprint FROM claims WHERE claims.operation_id = operations.operation_id \
+        SELECT fingerprint FROM claims WHERE tenant_id = 'acme' AND operation_id = operations.operation_id \
     ) ELSE ( \
-        SELECT document FROM payments WHERE payments.operation_id = operations.operation_id \
-        UNION ALL SELECT document FROM refunds WHERE refunds.operation_id = operations.operation_id \
-    ) END AS body FROM operations ORDER BY idempotency_key";
+        SELECT document FROM payments WHERE tenant_id = 'acme' AND operation_id = operations.operation_id \
+        UNION ALL SELECT document FROM refunds WHERE tenant_id = 'acme' AND operation_id = operations.operation_id \
+    ) END AS body FROM operations WHERE tenant_id = 'acme' ORDER BY idempotency_key";
 
 /// Sends the captures that a section of the file names, and compares what each leads to.
 async fn replay(world: &World, title: &str) {

@@ -56,6 +56,7 @@ fn closed_issues(database: &Database) -> Vec<Value> {
     database.rows(
         "SELECT issue_id, ( \
             SELECT count(*) FROM issues AS again WHERE again.state = 'open' \
+            AND again.tenant_id = issues.tenant_id \
             AND (again.channel, again.external_order_id, again.code, again.subject) \
                 = (issues.channel, issues.external_order_id, issues.code, issues.subject) \
          ) AS reopened FROM issues WHERE state = 'closed' ORDER BY 1",

@@ -135,9 +135,10 @@ impl<'a, 'b> Runner<'a, 'b> {
     /// The cleaner asks every tenant, so those that are done with are taken from its way.
     fn end(&self) {
         let [one, other] = &self.names.tenants;
-        let deletes = ["issues", "api_keys", "clients", "tenants"]
-            .map(|table| format!("DELETE FROM {table} WHERE tenant_id IN ('{one}', '{other}')"));
-        self.fixture.database.execute(&deletes.join("; "));
+        for table in ["issues", "api_keys", "clients", "tenants"] {
+            let delete = format!("DELETE FROM {table} WHERE tenant_id IN ('{one}', '{other}')");
+            self.fixture.database.execute(&delete);
+        }
     }
 
     async fn step(&mut self, step: &Step) -> Verdict {
