@@ -333,14 +333,18 @@ async fn the_end_of_a_database_outage_polls_every_shop(world: World) {
     let inbox = inbox(&world, &[SECRET, KEY]);
     inbox.poll_once().await.expect("the database works");
     assert_eq!(world.count("inbox_events"), 0);
+    // With the tenants still readable, this would be the outage of a Citus worker.
+    let rename = |from: &str, to: &str| {
+        for table in ["tenants", "inbox_events"] {
+            world
+                .database()
+                .execute(&format!("ALTER TABLE {from}{table} RENAME TO {to}{table}"));
+        }
+    };
     for outages in [1, 2] {
-        world
-            .database()
-            .execute("ALTER TABLE inbox_events RENAME TO away");
+        rename("", "away_");
         inbox.process_once().await.expect_err("the database fails");
-        world
-            .database()
-            .execute("ALTER TABLE away RENAME TO inbox_events");
+        rename("away_", "");
         inbox.poll_once().await.expect("the database works");
         assert_eq!(world.count("inbox_events"), outages);
         api.with(|api| api.orders.push(order(2, "2026-12-17T07:00:01")));
@@ -464,6 +468,30 @@ async fn a_stopping_relay_schedules_polls_before_its_attempts_end(world: World) 
     })
     .await;
     assert!(old.ended().is_none());
+}
+
+#[db_test(either)]
+async fn a_poll_that_fails_alone_is_repeated_alone(world: World) {
+    let _api = shop_with_a_lost_order(&world).await;
+    let (database, inbox) = (world.database(), inbox(&world, &[SECRET, KEY]));
+    database.execute(
+        "INSERT INTO shops (tenant_id, channel, path, kind, secret_name, settings, key_hash, \
+             next_poll_at, seen_until, created_at) \
+         SELECT tenant_id, 'other', 'other', kind, secret_name, settings, key_hash, \
+             next_poll_at, seen_until, created_at FROM shops",
+    );
+    let other = || world.rows("SELECT next_poll_at FROM shops WHERE channel = 'other'");
+    let before = other();
+
+    database
+        .execute("UPDATE shops SET next_poll_at = '2000-01-01 00:00:00' WHERE channel <> 'other'");
+    database.execute("ALTER TABLE inbox_events RENAME TO away");
+    inbox.poll_once().await.expect_err("the database fails");
+    database.execute("ALTER TABLE away RENAME TO inbox_events");
+    inbox.poll_once().await.expect("the database works");
+
+    assert_eq!(world.count("inbox_events"), 1);
+    assert_eq!(other(), before);
 }
 
 #[db_test(either)]

@@ -92,9 +92,18 @@ fn record_result(db: &mut Db, shop: &Shop, failure: Option<&ShopError>) -> Resul
 impl Inbox {
     /// Polls a shop if it is due, and records whether that worked.
     pub(super) async fn poll_shop(&self, shop: &Shop) -> Result<(), DbError> {
-        self.claim_and_poll(shop)
-            .await
-            .inspect_err(|_| self.note_outage())
+        let result = self.claim_and_poll(shop).await;
+
+        // If only its Citus worker is down, the other shops keep their interval.
+        if result.is_err() {
+            let repeat = self.write(shop, |db, shop| {
+                shop_poll::poll_after(db, shop, Duration::ZERO)
+            });
+            if repeat.await.is_err() {
+                self.note_outage();
+            }
+        }
+        result
     }
 
     async fn claim_and_poll(&self, shop: &Shop) -> Result<(), DbError> {
