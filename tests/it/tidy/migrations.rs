@@ -180,6 +180,7 @@ fn names(dialect: Dialect) -> BTreeSet<String> {
         }
         Dialect::Postgres => {
             "SELECT table_name || '.' || column_name AS name FROM information_schema.columns WHERE table_schema = 'public' \
+             AND table_name NOT IN ('citus_tables', 'citus_schemas') \
              UNION SELECT indexname FROM pg_indexes WHERE schemaname = 'public' AND indexname !~ '_(pkey|key)$'"
         }
     };
