@@ -280,13 +280,11 @@ async fn check_finds_settings_that_would_make_orders_fail() {
     let Err(Failure::Misconfigured(text)) = found else {
         panic!("{found:?}")
     };
-    let [tax_id, number] =
-        [r"15=\d+", r" (\(\d\))"].map(|pattern| Regex::new(pattern).expect(pattern));
-    let text = tax_id.replace_all(&text, "15=[id]");
+    let number = Regex::new(r" (\(\d\))").expect("valid");
     assert_snapshot!(number.replace_all(&text, "\n$1"), @"
     Odoo is reachable, but orders for the company 'My Company' would fail:
     (1) --tax 19=9999 doesn't match an active sales tax in the ERP; choose another
-    (2) the ERP has several taxes of 15 %, and your products have '15%'; to use it, run 'erp change' with --tax US:15=[id]
+    (2) the ERP has several taxes of 15 %, and your products have '15%'; to use it, run 'erp change' with --tax 'US:15=15%'
     (3) no price list is in the company's currency, EUR; create one, or choose the shop's with --pricelist
     (4) --shipping-sku MUG-01 names goods, which Odoo would wait to ship; make it a service
     (5) --fee-sku NONE names no active product

@@ -116,13 +116,16 @@ impl<'a> Seller<'a> {
 
     /// Adds each `option` that `erp check` suggests, until it suggests none. Returns what it then prints.
     fn follow_commands(&mut self, option: &str) -> String {
-        let command =
-            Regex::new(&format!(r"'erp change' with ({option}) ([\w:=]+)")).expect("valid");
+        let command = Regex::new(&format!(
+            r"'erp change' with ({option}) (?:'([^']+)'|([\w:=]+))"
+        ))
+        .expect("valid");
         for _ in 0..4 {
             let (has_passed, printed) = self.check();
             let found = command.captures_iter(&printed);
             let found: Vec<String> = found
-                .map(|one| format!("{}={}", &one[1], &one[2]))
+                .map(|one| one.extract())
+                .map(|(_, [option, value])| format!("{option}={value}"))
                 .collect();
             if found.is_empty() {
                 assert!(has_passed, "{printed}");

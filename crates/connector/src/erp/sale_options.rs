@@ -40,12 +40,12 @@ pub struct SaleOptions {
     #[arg(long = "unit", value_name = "CODE=ID")]
     #[serde(skip_serializing_if = "Vec::is_empty", with = "Named")]
     pub units: Vec<Named>,
-    /// The ERP's tax for a percentage rate, such as 21=14, or for a rate in one country, such as
-    /// ES:21=57. Can be repeated. Use EU:0 for tax-free orders from businesses in the EU, EXPORT:0
+    /// The ERP's tax for a percentage rate, by its ID or its name in Odoo, such as 21=14, or for a rate
+    /// in one country, such as 'FR:20=20% G'. Can be repeated. Use EU:0 for tax-free orders from businesses in the EU, EXPORT:0
     /// for tax-free orders to other countries, IN:9+9 for a group of two taxes on one line, and
     /// 4@web#7 for the shop's regional rate with that ID. Default: the product's own tax in Odoo,
     /// or the only sales tax with that rate.
-    #[arg(long = "tax", value_name = "[COUNTRY:]RATE=ID")]
+    #[arg(long = "tax", value_name = "[COUNTRY:]RATE=TAX")]
     #[serde(skip_serializing_if = "Vec::is_empty", with = "Named")]
     pub taxes: Vec<Named>,
     /// A warehouse whose stock is offered to shops. Can be repeated. Default: all of the company's

@@ -44,6 +44,8 @@ pub struct Tax {
     /// Whether the ERP itself applies it to consumers in the order's country. That decides only
     /// where no choice and no single tax does.
     pub is_for_destination: bool,
+    /// Whether an option can give its name instead of its id.
+    pub is_known_by_name: bool,
     /// The country in its name, as in Odoo's One Stop Shop taxes (`21.0% ES VAT`). It can raise an
     /// issue, but never selects a tax.
     country: Option<String>,
@@ -65,6 +67,7 @@ impl Tax {
             rate: rate.normalize(),
             included,
             is_for_destination: false,
+            is_known_by_name: false,
             country,
             rates: vec![rate.normalize()],
         }
@@ -100,7 +103,11 @@ impl Tax {
     /// The option that chooses it for a key such as `DE:19`.
     #[must_use]
     pub fn as_option(&self, key: &str) -> String {
-        format!("--tax {key}={} ('{}')", self.id, self.name)
+        if self.is_known_by_name {
+            format!("--tax '{key}={}'", self.name)
+        } else {
+            format!("--tax {key}={} ('{}')", self.id, self.name)
+        }
     }
 
     /// Whether it has this rate, or is a group with a tax that has.

@@ -271,9 +271,8 @@ fn issue_of_setting(setting: &MissingSetting, order: &Order) -> Issue {
                     "the service doesn't know why some orders are tax-free{example}"
                 ))
                 .detail(&format!(
-                    "Run 'erp change' with --tax {rate}=ID, or with --seller-charges-no-tax if you \
-                     never charge tax. To find the ID, open the 0 % tax for these orders in the \
-                     ERP: it's the last number in the address bar"
+                    "Run 'erp change' with --tax '{rate}=TAX', where TAX is the name of the 0 % tax for \
+                     these orders in the ERP, or with --seller-charges-no-tax if you never charge tax"
                 ))
         }
         MissingSetting::ExchangeRate { currency } => issue

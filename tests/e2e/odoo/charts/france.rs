@@ -141,9 +141,7 @@ fn an_ordinary_month_in_france() {
 
         let (has_passed, printed) = seller.check();
         assert!(has_passed, "{printed}");
-        let account = seller.account("707000");
-        let question = lines_with("warning:", &printed).replace(&format!(":{account};"), ":[id];");
-        assert_snapshot!(question, @"warning: is 'Sales of goods' meant for revenue at 10 %? If it takes every tax, run 'erp change' with --accept-revenue-account account:[id]; otherwise give the product 'BOOK' an income account for its own tax of 10 %");
+        assert_snapshot!(lines_with("warning:", &printed), @"warning: is 'Sales of goods' meant for revenue at 10 %? If it takes every tax, run 'erp change' with --accept-revenue-account account:707000; otherwise give the product 'BOOK' an income account for its own tax of 10 %");
         seller.follow_commands("--accept-revenue-account");
 
         seller.sell_ordinary_orders().await;

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use insta::assert_snapshot;
-use regex::Regex;
 use serde_json::{Value, json};
 
 use super::{Seller, consumer};
@@ -56,7 +55,7 @@ impl<'a> Seller<'a> {
         }
     }
 
-    /// What `erp check` says of the shop, without Odoo's ids.
+    /// What `erp check` says of the shop.
     fn check_with_shop(&self) -> String {
         self.check();
         let settings = [&self.shop.tenant.process_settings()[..], &[KEY]].concat();
@@ -64,9 +63,7 @@ impl<'a> Seller<'a> {
         let output = process::run(database, &["erp", "check", "--tenant", TENANT], &settings);
 
         let printed = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
-        let id = Regex::new(r"=\d+ ").expect("valid");
-        id.replace_all(&lines_with("shop '", &printed), "=[id] ")
-            .into_owned()
+        lines_with("shop '", &printed)
     }
 
     /// A customer orders goods for 100.00 with these rates, and no shipping.
@@ -158,7 +155,7 @@ fn an_ordinary_month_in_new_york() {
     prove_within(Duration::from_hours(1), Dialect::Postgres, async |world| {
         let mut seller = Seller::in_new_york(&world);
         assert_snapshot!(seller.check_with_shop(), @"
-        shop 'woocommerce/sk': some orders to US would wait: which tax is the shop's 'Local tax' of 4 %? Create one in the ERP, and choose it with --tax '4@woocommerce/sk#3=TAX', or choose one of these: --tax 4@woocommerce/sk#3=[id] ('4%'), --tax 4@woocommerce/sk#3=[id] ('NY State 4%'), --tax 4@woocommerce/sk#3=[id] ('Albany County 4%')
+        shop 'woocommerce/sk': some orders to US would wait: which tax is the shop's 'Local tax' of 4 %? Create one in the ERP, and choose it with --tax '4@woocommerce/sk#3=TAX', or choose one of these: --tax '4@woocommerce/sk#3=4%', --tax '4@woocommerce/sk#3=NY State 4%', --tax '4@woocommerce/sk#3=Albany County 4%'
         shop 'woocommerce/sk': orders are tax-free outside the regions of its rates, and their invoices need a tax of 0 %; run 'erp change' with --tax US:0=TAX for other regions and --tax EXPORT:0=TAX for other countries
         shop 'woocommerce/sk': payments by cheque aren't booked, which is right if they reach Odoo with a bank statement; otherwise run 'erp change' with an option such as --journal cheque=JOURNAL
         ");

@@ -116,7 +116,7 @@ async fn a_tax_free_invoice_is_posted_once_its_reason_is_known(world: World) {
         "30.70 draft 8400/untaxed, -5.00 draft 8400/untaxed | 30.70, -5.00",
         &["setting_missing"],
     );
-    shop.expect_advice(&["--tax EXPORT:0=ID"]).await;
+    shop.expect_advice(&["--tax 'EXPORT:0=TAX'"]).await;
 
     shop.connect(&[
         &shop.tax_option("EXPORT:0", TAX_EXPORT),

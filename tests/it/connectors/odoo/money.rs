@@ -270,7 +270,7 @@ async fn tax_is_chosen_by_country() {
     };
     let open = sales::gateway(&connection(&odoo, r#"{"database":"shop"}"#));
     let unmapped = open.send(&created(&sold_to("SK", false, 21))).await;
-    assert_compact_debug_snapshot!(unmapped, @r#"Err(Unmapped { missing: Tax("SK:21"), kind: Conflict, detail: "item 1: the ERP has several matching taxes; choose one: --tax SK:21=21 ('21%')" })"#);
+    assert_compact_debug_snapshot!(unmapped, @r#"Err(Unmapped { missing: Tax("SK:21"), kind: Conflict, detail: "item 1: the ERP has several matching taxes; choose one: --tax 'SK:21=21%'" })"#);
     let chosen = r#"{"database":"shop","taxes":{"21":21,"SK:21":22,"0":18}}"#;
     let gateway = sales::gateway(&connection(&odoo, chosen));
     for (number, (country, includes_tax, rate, tax, price)) in [

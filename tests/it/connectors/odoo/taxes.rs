@@ -298,7 +298,7 @@ async fn the_check_tries_the_rates_and_the_payment_methods_of_a_shop(world: Worl
         .collect();
     assert_snapshot!(of_shop.join("\n"), @"
     shop 'woocommerce/sk': some orders to DE would wait: the ERP has no sales tax of 7 %; create it there
-    shop 'woocommerce/sk': some orders to US would wait: which tax is the shop's 'Tax' of 21 %? Create one in the ERP, and choose it with --tax '21@woocommerce/sk#5=TAX', or choose one of these: --tax 21@woocommerce/sk#5=21 ('State 21%'), --tax 21@woocommerce/sk#5=22 ('County 21%')
+    shop 'woocommerce/sk': some orders to US would wait: which tax is the shop's 'Tax' of 21 %? Create one in the ERP, and choose it with --tax '21@woocommerce/sk#5=TAX', or choose one of these: --tax '21@woocommerce/sk#5=State 21%', --tax '21@woocommerce/sk#5=County 21%'
     shop 'woocommerce/sk': several regional rates, such as 21@woocommerce/sk#4 and 21@woocommerce/sk#6, would be booked as 'State 21%'; if they're owed to different authorities, run 'erp change' with an option such as --tax '21@woocommerce/sk#6=TAX'
     shop 'woocommerce/sk': payments by bacs aren't booked, which is right if they reach Odoo with a bank statement; otherwise run 'erp change' with an option such as --journal bacs=JOURNAL
     ");

@@ -249,12 +249,16 @@ fn read_single_tax(row: &Json) -> Option<Tax> {
         return None;
     }
 
-    Some(Tax::new(
+    let name = row.text("name")?;
+    let mut tax = Tax::new(
         value::id(row, &["id"])?,
-        shortened(row.text("name")?),
+        shortened(name),
         decimal(row, "amount")?,
         is_set(row, "price_include"),
-    ))
+    );
+    // Odoo keeps the names of sales taxes unique. An apostrophe would end a command's quotes.
+    tax.is_known_by_name = tax.name == name && !name.contains('\'');
+    Some(tax)
 }
 
 fn read_pricelist(row: &Json) -> Option<Pricelist> {

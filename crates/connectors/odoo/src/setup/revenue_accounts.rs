@@ -39,7 +39,11 @@ enum Subject {
     /// The chart states the taxes of the accounts, and this step would fix them.
     Remedy(Remedy),
     /// The chart doesn't state the taxes of this account, so it may be meant for all.
-    Account { id: i64, name: String },
+    Account {
+        /// Its code, or else its id.
+        code: String,
+        name: String,
+    },
 }
 
 /// The revenue that one warning lists.
@@ -127,7 +131,7 @@ impl Overview {
             Subject::Remedy(remedy.clone())
         } else {
             Subject::Account {
-                id: account.id,
+                code: account.number.unwrap_or_else(|| account.id.to_string()),
                 name: account.name,
             }
         };
@@ -282,9 +286,9 @@ fn warning(subject: &Subject, misplaced: Misplaced) -> String {
             "warning: revenue at {rates} % would be booked to the account for a different tax: \
              {products}; {remedy}"
         ),
-        Subject::Account { id, name } => format!(
+        Subject::Account { code, name } => format!(
             "warning: is '{name}' meant for revenue at {rates} %? If it takes every tax, run 'erp \
-             change' with --accept-revenue-account account:{id}; otherwise {remedy}"
+             change' with --accept-revenue-account account:{code}; otherwise {remedy}"
         ),
     }
 }

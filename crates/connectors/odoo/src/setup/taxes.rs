@@ -51,8 +51,9 @@ pub(super) async fn open_choice(
         [] => None,
         [only] => Some(format!(
             "the ERP has several taxes of {rate} %, and your products have '{}'; to use it, run \
-             'erp change' with --tax {scope}{rate}={}",
-            only.name, only.id
+             'erp change' with {}",
+            only.name,
+            only.as_option(&format!("{scope}{rate}"))
         )),
         _ => Some(choice),
     })
@@ -123,6 +124,7 @@ pub(super) async fn for_tax_free_orders(session: &Session<'_>) -> Result<Vec<Str
     let standard_tax = linked_id(&company, "account_sale_tax_id").unwrap_or_default();
     let is_seller_in_eu = company.text("country_code").is_some_and(is_in_eu);
     let positions = Positions::fetch(session).await?;
+    let catalogue = Catalogue::fetch(api).await?;
 
     let domain = json!([["type_tax_use", "=", "sale"], ["amount", "=", 0]]);
     let fields = ["name", "original_tax_ids", "invoice_legal_notes"];
@@ -155,10 +157,13 @@ pub(super) async fn for_tax_free_orders(session: &Session<'_>) -> Result<Vec<Str
         let name = tax.text("name").unwrap_or_default();
 
         let chosen = tax_free_choice_for(&options.sales.taxes, scope);
-        if chosen.is_none() {
+        if chosen.is_none()
+            && let Some(suggested) = catalogue.tax(id)
+        {
             advice.push(format!(
                 "for {orders}, Odoo replaces the standard tax with '{name}'; to use it for such \
-                 tax-free orders, run 'erp change' with --tax {scope}:0={id}"
+                 tax-free orders, run 'erp change' with {}",
+                suggested.as_option(&format!("{scope}:0"))
             ));
         } else if needs_vat_number
             && chosen == Some(id)
