@@ -120,33 +120,32 @@ impl<'a> Seller<'a> {
         self.shop.expect_agreement();
     }
 
-    /// Each issue asks for one tax that is still missing, and names an order that waits for it.
+    /// The issue asks for the tax that is still missing, and names an order that waits for it.
     async fn sell_tax_free(&mut self) {
-        let mut waiting = Vec::new();
-        for (place, scope) in [(("US", "NJ"), "US"), (("CA", "ON"), "EXPORT")] {
+        let mut numbers = Vec::new();
+        for place in [("US", "NJ"), ("CA", "ON")] {
             self.order_with(place, &[]).await;
             self.deliver().await;
-            waiting.push((self.shop.number(), scope));
+            numbers.push(self.shop.number());
         }
 
-        let tax = self
-            .shop
-            .tenant
-            .odoo
-            .installed("account.1_account_tax_us_sale_0");
-        while !waiting.is_empty() {
-            let advice = self.shop.advice().await;
-            let is_asked = |(number, scope): &(String, &str)| {
-                advice.contains(&format!("such as {number}."))
-                    && advice.contains(&format!("{scope}:0="))
-            };
-            let (_, scope) = waiting.remove(waiting.iter().position(is_asked).expect(&advice));
-
-            self.options.push(format!("--tax={scope}:0={tax}"));
-            self.follow_commands("--accept-revenue-account");
-            self.shop.settle().await;
+        self.choose_for_tax_free("US").await;
+        let advice = self.shop.advice().await;
+        for part in [format!("such as {}.", numbers[1]), "EXPORT:0=".to_owned()] {
+            assert!(advice.contains(&part), "{part}: {advice}");
         }
-        assert_eq!(self.booked(), "posted paid 121000: 400000/0%");
+
+        self.choose_for_tax_free("EXPORT").await;
+        for number in numbers {
+            self.shop.turn_to(&number);
+            assert_eq!(self.booked(), "posted paid 121000: 400000/0%");
+        }
+    }
+
+    async fn choose_for_tax_free(&mut self, scope: &str) {
+        self.options.push(format!("--tax={scope}:0=0%"));
+        self.follow_commands("--accept-revenue-account");
+        self.shop.settle().await;
     }
 }
 
