@@ -79,6 +79,7 @@ enum Money {
     Reversal(Reversal),
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Service {
     pub ledger: Ledger,
     pub issues: IssueList,

@@ -60,6 +60,7 @@ pub enum Intake {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Shop {
     pub intake: Intake,
     pub method: Method,

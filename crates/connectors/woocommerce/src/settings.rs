@@ -62,11 +62,12 @@ pub(super) fn tidy(typed: &str) -> Result<String, String> {
                 ));
             }
 
-            let mut id = text.to_lowercase();
-            if name == "shipped" {
-                id = shipped_status(&id)?.to_owned();
-            }
-            *entry = id.into();
+            let id = text.to_lowercase();
+            *entry = if name == "shipped" {
+                shipped_status(&id)?.into()
+            } else {
+                id.into()
+            };
         }
     }
     Ok(settings.to_string())

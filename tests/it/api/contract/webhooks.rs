@@ -24,9 +24,8 @@ fn every_outgoing_event_type_is_documented() {
         .filter(|(_, item)| item.get("post").is_some())
         .map(|(event_type, _)| event_type.as_str());
     let is_webhook = |kind: &Kind| match kind {
-        Kind::Erp(MessageType::ShippedFromShop) => false,
+        Kind::Erp(MessageType::ShippedFromShop) | Kind::PaidAtErp => false,
         Kind::Erp(message_type) => *message_type != MessageType::BookkeepingDue,
-        Kind::PaidAtErp => false,
         other => other.is_for_shop(),
     };
     let sent = Kind::known()

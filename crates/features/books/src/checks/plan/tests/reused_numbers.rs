@@ -65,6 +65,7 @@ fn poll_after(last: Option<Comparison>, ledger: &mut Ledger, sale: &Sale) -> Str
         payments: Vec::new(),
         payouts: Vec::new(),
         attributed: Vec::new(),
+        transfers: None,
         last,
     };
 
