@@ -236,7 +236,7 @@ async fn reprocessing_an_earlier_event_does_not_undo_a_change(world: World) {
     assert!(holds(&world, "Elsewhere"));
     assert_eq!(
         codes(&world),
-        ["goods_stopped"],
+        ["payment_on_hold"],
         "it is paid, and pending again"
     );
 }
