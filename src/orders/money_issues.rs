@@ -228,7 +228,7 @@ fn may_be_duplicates(ledger: &Ledger, about_goods: &str) -> Vec<Issue> {
             (None, Some(id)) => format!("That is the shop's refund {id}."),
             (None, None) => "That money was recorded as returned outside the shop.".to_owned(),
         };
-        if ledger.stop() == Some(Stop::RefundInDoubt) {
+        if ledger.has_goods_in_doubt() && ledger.state().is_active() {
             detail = format!("{detail} {about_goods}");
         }
 

@@ -1281,6 +1281,15 @@ fn the_other_issues_wait_for_the_answer_about_a_duplicate_refund() {
             &[by_hand(ManualReturn::Dashboard), RefundPiece(0)],
         ),
         (
+            [2, 0],
+            Erp::FollowsMessages,
+            &[
+                by_hand(ManualReturn::NotAtAll),
+                RefundPiece(0),
+                Event::Chargeback(10, Dispute::Recorded),
+            ],
+        ),
+        (
             [2, 1],
             Erp::FollowsMessages,
             &[

@@ -95,7 +95,8 @@ impl Ledger {
     }
 
     /// Whether a repeat in doubt names pieces, which must not leave before the answer.
-    pub(super) fn has_goods_in_doubt(&self) -> bool {
+    #[must_use]
+    pub fn has_goods_in_doubt(&self) -> bool {
         let mut repeats = self.repeats.iter();
         self.fulfilment != Fulfilment::Shipped
             && repeats.any(|repeat| repeat.is_in_doubt() && has_quantity(&repeat.refund.items))
