@@ -576,7 +576,9 @@ fn are_goods_stopped_for_answer(facts: &Facts, open: &[Issue]) -> bool {
         .as_ref()
         .is_some_and(|sale| !sale.goods.is_leaving());
 
-    let is_told = |issue: &Issue| issue.text().contains("Stop the delivery");
+    let is_told = |issue: &Issue| {
+        issue.code == IssueCode::RefundMayBeDuplicate && issue.text().contains("Stop the delivery")
+    };
 
     is_asked_about_duplicate(open) && (is_stopped || open.iter().any(is_told))
 }
