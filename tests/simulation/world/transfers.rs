@@ -11,7 +11,7 @@ use super::World;
 use crate::erp::Movement;
 use crate::erp::books::Journal;
 use crate::generator::{BookingFault, Erp, Event, Link, Method, Sequence, Setup, Step, Webhook};
-use crate::shop::Status;
+use crate::shop::{Shop, Status};
 use crate::tax::whole;
 use crate::{option, oracle};
 
@@ -138,8 +138,7 @@ impl Bank {
             }
             Action::MarkAsPaid if is_payable && self.transferred > 0 => {
                 self.claimed = shop.rest();
-                self.world
-                    .in_shop(step.webhook, |shop, tick| shop.pay(tick));
+                self.world.in_shop(step.webhook, Shop::pay);
             }
             Action::PayByCard if is_payable => {
                 self.by_card = shop.rest();
