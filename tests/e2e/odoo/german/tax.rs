@@ -145,7 +145,7 @@ async fn a_tax_free_invoice_is_posted_once_its_reason_is_known(world: World) {
     );
     assert_snapshot!(shop.advice().await, @r#"
     The invoice is still a draft: the order ships to PT tax-free but has no VAT number. In the ERP, enter the buyer's VAT number and set the draft's lines to the tax for that type of supply. The service then posts the draft to that tax's revenue account. Its sales order in the ERP is S00003.
-    The ERP doesn't receive the checkout field '_billing_eu_vat', which looks like a tax number. If that's what the field contains, ask your administrator to add it to the shop's settings. Until then, enter it in the ERP by hand for this and all later orders, which won't raise this issue again. Then choose Done. To read it, run `order-service shop change --tenant acme --channel 'woocommerce/sk' --setting 'vatNumber=["_billing_eu_vat"]'`. This replaces the setting's list, so also include the keys that 'shop show' lists for it. 'shop check' lists all unused fields.
+    The ERP doesn't receive the checkout field '_billing_eu_vat', which looks like a tax number. If that's what the field contains, ask your administrator to add it to the shop's settings. Until then, enter it in the ERP by hand for this and all later orders, which won't raise this issue again. Then choose Done. To read it, run `order-service shop change --tenant acme --channel 'woocommerce/sk' --setting 'vatNumber+=["_billing_eu_vat"]'`. 'shop check' lists all unused fields.
     "#);
 
     shop.tenant.change(
