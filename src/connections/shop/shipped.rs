@@ -1,6 +1,6 @@
 //! Orders that their shop calls shipped, and whose goods are still open here.
 //!
-//! A status counts only if the order has got it after the shop [said](ShippedStatuses) what it
+//! A status counts only if the order reached it after the shop [said](ShippedStatuses) what it
 //! means. Staff may have dealt with earlier orders in some other way, so an operator decides.
 
 use connector::shop::ShippedStatuses;
