@@ -5,6 +5,9 @@ use std::fmt::Write;
 use std::path::Path;
 use std::{env, fs};
 
+// Only its features matter: see Cargo.toml.
+use regex_automata as _;
+
 const SUMMARY: &str = "../../docs/SUMMARY.md";
 
 /// Each line is `PATH: DESCRIPTION`.
