@@ -8,6 +8,7 @@ use model::order::id::new_order_id;
 use super::from_shop::Reportable;
 use super::{Command, Method, Spec, cause, contradictions};
 use crate::access::api_key::Scope;
+use crate::connections::connection;
 use crate::db::DbError;
 use crate::id::OrderId;
 use crate::idempotency::fingerprint::Intent;
@@ -77,6 +78,8 @@ pub(super) fn write_order(
 ) -> Result<bool, DbError> {
     // The insert has to wait if a concurrent request is inserting the same shop order.
     tx.extend_lock_timeout()?;
+
+    connection::note_regions(tx.db, &tx.request.tenant_id, order)?;
 
     // The order and its message commit together, so a crash cannot leave one without the other.
     order::insert(tx.db, &new_order(tx, order_id, order))?;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use connector::erp::MessageType;
 use connector::erp::mapping::{Mappings, Source};
 use diesel::prelude::*;
+use model::order::Order;
 
 use crate::connections::connection::outcome::Outcome;
 use crate::db::schema::connections;
@@ -393,6 +394,34 @@ pub(crate) fn save_mappings(
     .execute(conn))?;
 
     order_check::make_waiting_due(db, tenant_id)
+}
+
+/// Lets the tenant's ERP connection [note the regional taxes](Mappings::note_regions) of a new order.
+pub(crate) fn note_regions(
+    db: &mut Db,
+    tenant_id: &TenantId,
+    order: &Order,
+) -> Result<(), DbError> {
+    let mut taxes = order.items.iter().flat_map(|line| &line.taxes);
+    if taxes.all(|tax| tax.rate_id.is_none()) {
+        return Ok(());
+    }
+    let Some(erp) = find(db, tenant_id, Destination::Erp)? else {
+        return Ok(());
+    };
+
+    let mut mappings = erp.read_mappings()?;
+    if mappings.note_regions(order) {
+        // If they have changed meanwhile, the next order does this.
+        let unchanged = connections::table
+            .find((tenant_id, Destination::Erp))
+            .filter(connections::mappings.eq(&erp.mappings));
+        let noted = connections::mappings.eq(mappings.to_json());
+        on_db!(db, |conn| diesel::update(unchanged)
+            .set(noted)
+            .execute(conn))?;
+    }
+    Ok(())
 }
 
 /// Stores the state of the circuit breaker.

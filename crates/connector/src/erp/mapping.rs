@@ -5,13 +5,17 @@
 
 use std::collections::BTreeMap;
 
-use model::order::OrderLine;
+use model::order::{Order, OrderLine};
 
+use super::tax::FirstRegions;
 use crate::Failure;
 pub use crate::source::Source;
 
 /// The most [`Candidate`]s that a search returns.
 pub const MAX_CANDIDATES: usize = 20;
+
+/// The key under which [`FirstRegions`] are stored beside the mappings. It's no [`Source`].
+const FIRST_REGIONS: &str = "first regions";
 
 /// The mappings of one connection. They are stored as a JSON object, from source to target.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -65,6 +69,24 @@ impl Mappings {
             Some(target) => self.0.insert(source.to_string(), target),
             None => self.0.remove(&source.to_string()),
         };
+    }
+
+    /// The regional taxes for which the rates stand.
+    #[must_use]
+    pub fn first_regions(&self) -> FirstRegions {
+        let stored = self.0.get(FIRST_REGIONS);
+        stored.map_or_default(|stored| serde_json::from_str(stored).unwrap_or_default())
+    }
+
+    /// Notes the regional taxes of a new order. Returns whether that has changed anything.
+    pub fn note_regions(&mut self, order: &Order) -> bool {
+        let mut regions = self.first_regions();
+        let has_changed = regions.note(order);
+        if has_changed {
+            let stored = serde_json::to_string(&regions).expect("it has only strings");
+            self.0.insert(FIRST_REGIONS.to_owned(), stored);
+        }
+        has_changed
     }
 
     /// Every source with its target.

@@ -48,6 +48,10 @@ pub struct SaleOptions {
     #[arg(long = "tax", value_name = "[COUNTRY:]RATE=TAX")]
     #[serde(skip_serializing_if = "Vec::is_empty", with = "Named")]
     pub taxes: Vec<Named>,
+    /// From the connection's mappings.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub first_regions: tax::FirstRegions,
     /// A warehouse whose stock is offered to shops. Can be repeated. Default: all of the company's
     /// warehouses in Odoo, or the web shop's in Tryton.
     #[arg(long = "warehouse", value_name = "ID", value_parser = clap::value_parser!(u32).range(1..))]
@@ -104,7 +108,10 @@ impl SaleOptions {
 
     /// Overrides these options with a connection's stored [`Mappings`].
     pub fn apply(&mut self, mappings: &str) -> Result<(), Failure> {
-        for (source, target) in Mappings::read(mappings)?.all() {
+        let mappings = Mappings::read(mappings)?;
+        self.first_regions = mappings.first_regions();
+
+        for (source, target) in mappings.all() {
             match source {
                 Source::Sku(_) | Source::Variant(_) => {
                     self.skus.goods.set(&source, Some(target.to_owned()));

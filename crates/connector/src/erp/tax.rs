@@ -27,6 +27,8 @@ use ledger::tax::{EXPORT, INTRA_EU, charged_country};
 
 mod regional;
 
+pub use regional::FirstRegions;
+
 /// Bounds the work, since each rate of an order is compared with all taxes.
 const MAX_TAXES: usize = 5_000;
 
@@ -222,6 +224,7 @@ pub struct TaxResolver<'a> {
     taxes: &'a [Tax],
     country: Option<&'a str>,
     choices: &'a [Named],
+    first_regions: Option<&'a FirstRegions>,
     /// Whether a tax-free sale to a business in the EU must have a tax.
     requires_reason: bool,
     found: RefCell<BTreeMap<Wanted, Option<&'a Tax>>>,
@@ -235,8 +238,18 @@ impl<'a> TaxResolver<'a> {
             taxes,
             country: charged_country(order, None),
             choices,
+            first_regions: None,
             requires_reason: true,
             found: RefCell::default(),
+        }
+    }
+
+    /// Lets a rate stand only for the regions that have had it first.
+    #[must_use]
+    pub fn after(self, first_regions: &'a FirstRegions) -> TaxResolver<'a> {
+        TaxResolver {
+            first_regions: Some(first_regions),
+            ..self
         }
     }
 
@@ -628,7 +641,7 @@ mod tests {
     use rust_decimal::Decimal;
     use serde_json::{Value, json};
 
-    use super::{Tax, TaxResolver, candidates, check, choices, of_rate, problems};
+    use super::{FirstRegions, Tax, TaxResolver, candidates, check, choices, of_rate, problems};
     use crate::Failure;
     use crate::erp::options::Named;
 
@@ -854,6 +867,48 @@ mod tests {
         let (order, choices) = (order("ES", &json!([albany])), named(&["4=1"]));
         let found = outcome(&TaxResolver::new(&order, &all, &choices), &order);
         assert_eq!(found, "[1]");
+    }
+
+    #[test]
+    fn a_tax_that_is_named_after_one_region_is_not_given_to_the_next() {
+        let tax = |id, name: &str| Tax::new(id, name.to_owned(), 4.into(), false);
+        let all = [
+            tax(1, "Georgia 4%"),
+            tax(2, "4%"),
+            Tax::group(3, "Albany".to_owned(), &[tax(1, ""), tax(2, "")]).unwrap(),
+        ];
+        let sale = |parts: &[(&str, &str)]| {
+            let part =
+                |(id, label): &(&str, &str)| json!({"rate": 4, "rateId": id, "label": label});
+            order("US", &parts.iter().map(part).collect())
+        };
+        let (georgia, hawaii, state) = (("g", "GA"), ("h", "HI"), ("s", "NY"));
+        let (albany, syracuse) = ([state, ("a", "Albany")], [state, ("o", "Onondaga")]);
+
+        for (first, next, in_erp, choices, expected) in [
+            (&[georgia][..], &[georgia][..], &[1][..], &[][..], "[1]"),
+            (&[georgia], &[hawaii], &[1], &[], "tax:4@h"),
+            (&[georgia], &[hawaii], &[1, 2], &["US:4=1"], "tax:4@h"),
+            (&albany, &albany, &[3], &["US:4+4=3"], "[3]"),
+            (&albany, &syracuse, &[3], &["US:4+4=3"], "tax:4@s"),
+            // A shop may list one tax for each postcode, and an ERP may have one tax for all regions.
+            (&[georgia], &[("g2", "GA")], &[1], &[], "[1]"),
+            (&[georgia], &[hawaii], &[2], &[], "[2]"),
+            (&[georgia], &[hawaii], &[1, 2], &["4@h=2"], "[2]"),
+        ] {
+            let mut taxes = all.to_vec();
+            taxes.retain(|tax| in_erp.contains(&tax.id));
+            let (first, next, choices) = (sale(first), sale(next), named(choices));
+
+            let mut regions = FirstRegions::default();
+            assert!(regions.note(&first) && !regions.note(&next));
+            let resolver = TaxResolver::new(&next, &taxes, &choices).after(&regions);
+            assert_eq!(
+                outcome(&resolver, &next),
+                expected,
+                "{in_erp:?} {choices:?}"
+            );
+        }
     }
 
     #[test]

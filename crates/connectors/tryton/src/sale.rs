@@ -120,8 +120,9 @@ impl Mapping<'_> {
     pub(super) fn lines(&self) -> Result<Vec<Json>, Failure> {
         let includes_tax = self.order.prices_include_tax;
         let own_taxes = leaves_taxes_to_the_erp(self.order)?;
-        let taxes =
-            &tax::TaxResolver::new(self.order, &self.catalogue.taxes, &self.options.sales.taxes);
+        let sales = &self.options.sales;
+        let taxes = &tax::TaxResolver::new(self.order, &self.catalogue.taxes, &sales.taxes)
+            .after(&sales.first_regions);
         each_line(self.order, |line| {
             LineMapping {
                 mapping: self,

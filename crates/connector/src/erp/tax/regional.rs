@@ -2,10 +2,13 @@
 //! Onondaga County. Each is told by the shop's id of its rate, and gets a tax of its own: the one
 //! that is chosen for that id, or else the one that is named like the shop's label.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use ledger::tax::is_in_eu;
 use model::money::exact;
-use model::order::OrderLine;
+use model::order::{Order, OrderLine};
 use rust_decimal::Decimal;
+use serde::{Deserialize, Serialize};
 
 use super::{Tax, TaxResolver, applicable, configured, is_named, with_rates};
 use crate::Failure;
@@ -20,6 +23,66 @@ struct Part<'a> {
     /// `None` unless the tax is regional.
     id: Option<&'a str>,
     label: &'a str,
+}
+
+impl<'a> Part<'a> {
+    fn all(line: &'a OrderLine) -> impl Iterator<Item = Part<'a>> {
+        line.taxes.iter().filter_map(|tax| {
+            Some(Part {
+                rate: tax.rate.filter(|rate| !rate.is_zero())?.normalize(),
+                id: tax.rate_id.as_deref(),
+                label: tax.label.as_deref().unwrap_or_default(),
+            })
+        })
+    }
+
+    /// A shop may list one region's tax once for each postcode, so a label counts before an id.
+    fn region(&self) -> Option<&'a str> {
+        let id = self.id?;
+        Some(if self.label.is_empty() {
+            id
+        } else {
+            self.label
+        })
+    }
+}
+
+/// For each rate, the regions of the first order that had a regional tax of that rate. The ERP's
+/// "Georgia 4%" is right for as long as 4 % means only one thing in the shop.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FirstRegions(BTreeMap<String, BTreeSet<String>>);
+
+impl FirstRegions {
+    /// Every connection's settings hold them, and a shop can send any number of rates.
+    const MAX: usize = 1_000;
+
+    /// Adds the rates that this order is the first to have. Returns whether there are any.
+    pub(crate) fn note(&mut self, order: &Order) -> bool {
+        let mut new = BTreeMap::<String, BTreeSet<String>>::new();
+        let known: usize = self.0.values().map(BTreeSet::len).sum();
+        let mut room = FirstRegions::MAX.saturating_sub(known);
+
+        for part in order.items.iter().flat_map(Part::all) {
+            let rate = part.rate.to_string();
+            if let Some(region) = part.region()
+                && room > 0
+                && !self.0.contains_key(&rate)
+            {
+                room -= usize::from(new.entry(rate).or_default().insert(region.to_owned()));
+            }
+        }
+
+        let has_new = !new.is_empty();
+        self.0.append(&mut new);
+        has_new
+    }
+
+    fn has_other_than(&self, part: &Part<'_>) -> bool {
+        let first = self.0.get(&part.rate.to_string());
+        first
+            .zip(part.region())
+            .is_some_and(|(first, region)| !first.contains(region))
+    }
 }
 
 impl<'a> TaxResolver<'a> {
@@ -58,16 +121,11 @@ impl<'a> TaxResolver<'a> {
     fn parts<'l>(&self, line: &'l OrderLine) -> Vec<Part<'l>> {
         let is_national = self.country.is_some_and(is_in_eu);
 
-        let parts = line.taxes.iter().filter_map(|tax| {
-            let mut part = Part {
-                rate: tax.rate.filter(|rate| !rate.is_zero())?.normalize(),
-                id: tax.rate_id.as_deref(),
-                label: tax.label.as_deref().unwrap_or_default(),
-            };
+        let parts = Part::all(line).map(|mut part| {
             if is_national && self.choice_for(&part).is_none() {
                 part.id = None;
             }
-            Some(part)
+            part
         });
         parts.collect()
     }
@@ -93,22 +151,32 @@ impl<'a> TaxResolver<'a> {
             return true;
         }
 
-        // Without any single tax of the rate, only a group can fit.
+        let is_later = |part: &Part<'_>| {
+            self.first_regions
+                .is_some_and(|first| first.has_other_than(part))
+        };
+
+        // Without any single tax of the rate, only a group can fit, and it's for the first regions.
         let matching = with_rates(self.taxes, &[part.rate]);
+        if matching.is_empty() {
+            return all.iter().any(is_later);
+        }
         if all.iter().filter(|other| other.rate == part.rate).count() > 1 {
-            return !matching.is_empty();
+            return true;
         }
 
         let by_rate = applicable(self.choices, (part.rate, None), self.country);
-        match by_rate.and_then(|choice| configured(self.taxes, choice).ok()) {
-            // A chart's own tax is named only by its rate, and stands for no region.
-            Some(chosen) => matching.iter().any(|other| {
-                other.id != chosen.id
-                    && other.included == chosen.included
-                    && !words(&other.name, part.rate).is_empty()
-            }),
-            None => matching.len() > 1,
-        }
+        let chosen = by_rate.and_then(|choice| configured(self.taxes, choice).ok());
+        let ((Some(found), _) | (None, &[found])) = (chosen, &matching[..]) else {
+            return true;
+        };
+
+        // A chart's own tax is named only by its rate, and stands for no region.
+        matching.iter().any(|tax| {
+            (is_later(part) || tax.id != found.id)
+                && tax.included == found.included
+                && !words(&tax.name, part.rate).is_empty()
+        })
     }
 
     fn of_id(&self, part: &Part<'_>) -> Result<&'a Tax, Failure> {

@@ -35,6 +35,7 @@ pub(crate) struct LineTaxes<'a> {
 impl<'a> LineTaxes<'a> {
     pub(crate) fn new(order: &'a Order, catalogue: &'a Catalogue, options: &'a Options) -> Self {
         let mut by_rate = TaxResolver::new(order, &catalogue.taxes, &options.sales.taxes)
+            .after(&options.sales.first_regions)
             .charged_in(charged_country(order, catalogue.home.as_deref()));
         if options.seller_charges_no_tax {
             by_rate = by_rate.without_required_reason();
