@@ -287,6 +287,9 @@ impl Service {
         if self.follows_erp_payments && is_unpaid {
             order.expect_transfer();
         }
+        if let Some(last) = &self.comparison {
+            order.follow(&last.unassigned);
+        }
         attribute(&money.unassigned, &money.bookings, &order, &[])
     }
 

@@ -1,6 +1,6 @@
 //! The accountant books the customer's transfer in the ERP, in any order with the shop's own payment,
-//! edits, refunds, holds and cancellations. No money is counted twice, nothing ships unpaid, and paid
-//! goods never wait in silence.
+//! edits, refunds, holds, cancellations and shipments from the shop. No money is counted twice, nothing
+//! ships unpaid or twice, and paid goods never wait in silence.
 //!
 //! These sequences have a generator of their own, so that the seeds of the others keep their meaning.
 
@@ -21,6 +21,8 @@ enum Action {
     BookTransfer(i64, Link),
     /// A clerk has seen a transfer on the statement, and sets the order to Processing.
     MarkAsPaid,
+    /// Staff print a label in the shop, which also marks an order with a transfer as paid.
+    ShipFromShop,
     /// The customer pays by card, whether or not there has been a transfer.
     PayByCard,
     /// An operator presses the button that records what the ERP has.
@@ -39,6 +41,7 @@ enum Fault {
     CountedTwice,
     BookedTwiceInSilence,
     ShipsUnpaid,
+    ShipsTwice,
     ShipsWhileHeld,
     WaitsInSilence,
     NeedsNobodyButHasIssue,
@@ -49,8 +52,8 @@ enum Fault {
 struct Bank {
     world: World,
     transferred: i64,
-    /// Whether the transfer's entry names the sale.
-    is_named: bool,
+    /// Whether the transfer's entry names the sale, or a check has counted it for the order.
+    is_known: bool,
     /// What the order cost when a clerk marked it as paid. That is the same money as the transfer.
     claimed: i64,
     by_card: i64,
@@ -96,6 +99,7 @@ fn generate(seed: u64) -> (Setup, Vec<Turn>) {
             6 => Action::PayByCard,
             7 => Action::Record,
             8..=9 => Action::Announce,
+            10 if setup.erp == Erp::FollowsLedger => Action::ShipFromShop,
             _ => Action::Other(step.event),
         };
         (action, step)
@@ -107,12 +111,13 @@ impl Bank {
     fn new(setup: Setup) -> Bank {
         let mut world = World::new(setup, None);
         world.service.follows_erp_payments = true;
+        world.service.shipping.answer(true);
         world.run_workers(BookingFault::None);
 
         Bank {
             world,
             transferred: 0,
-            is_named: false,
+            is_known: false,
             claimed: 0,
             by_card: 0,
         }
@@ -139,6 +144,13 @@ impl Bank {
             Action::MarkAsPaid if is_payable && self.transferred > 0 => {
                 self.claimed = shop.rest();
                 self.world.in_shop(step.webhook, Shop::pay);
+            }
+            Action::ShipFromShop if !is_payable || self.transferred > 0 => {
+                if is_payable {
+                    self.claimed = shop.rest();
+                }
+                let event = Event::ShipFromShop;
+                self.world.play(Step { event, ..step });
             }
             Action::PayByCard if is_payable => {
                 self.by_card = shop.rest();
@@ -171,7 +183,7 @@ impl Bank {
         let sale = self.world.sale.as_mut().expect("the order is exported");
         sale.enter(&transfer, Journal::Bank, link);
         self.transferred = amount;
-        self.is_named = matches!(link, Link::NamesSale);
+        self.is_known = matches!(link, Link::NamesSale);
     }
 
     /// Does what the connector does: reads the shop's order, and marks it as paid if it still waits.
@@ -197,7 +209,10 @@ impl Bank {
     }
 
     /// What must hold at every moment.
-    fn check_money(&self) -> Result<(), Fault> {
+    fn check_money(&mut self) -> Result<(), Fault> {
+        let last = self.world.service.comparison.as_ref();
+        self.is_known |= last.is_some_and(|last| !last.unassigned.is_empty());
+
         let sale = self.world.sale.as_ref().expect("the order is exported");
         let is_released = sale.ready() != [0, 0] || !sale.parcels.is_empty();
 
@@ -206,6 +221,14 @@ impl Bank {
         }
         if is_released && self.world.shop.paid_at.is_none() {
             return Err(Fault::ShipsUnpaid);
+        }
+
+        let validations = &self.world.service.shipping.validations;
+        if validations.iter().any(|one| !one.was_paid) {
+            return Err(Fault::ShipsUnpaid);
+        }
+        if validations.len() > self.world.shop.labels.len() {
+            return Err(Fault::ShipsTwice);
         }
         Ok(())
     }
@@ -224,12 +247,13 @@ impl Bank {
         // A shop calls an order Refunded even if only its second payment has gone back.
         let is_paid_twice = (1..=self.transferred).contains(&self.by_card);
         let is_repaid = shop.status == Status::Refunded && is_paid_twice;
-        if is_leaving && shop.status != Status::Processing && !is_repaid {
+        let may_leave = matches!(shop.status, Status::Processing | Status::Completed);
+        if is_leaving && !may_leave && !is_repaid {
             return Err(Fault::ShipsWhileHeld);
         }
 
-        // Nothing ties an entry to the order if it has neither its name nor its amount.
-        let is_traceable = self.is_named || self.claimed == self.transferred;
+        // Nothing ties an entry to the order if no check could see it with the name or the amount.
+        let is_traceable = self.is_known || self.claimed == self.transferred;
         let incoming = sale.books.posted_money().map(|entry| entry.amount.max(0));
         if is_traceable && incoming.sum::<i64>() > self.received() && open.is_empty() {
             return Err(Fault::BookedTwiceInSilence);
@@ -238,7 +262,8 @@ impl Bank {
         // An entry that names no order is the order's only while it has the amount due.
         let mut entries = sale.books.posted_money();
         let is_linked = entries.any(|entry| sale.books.unassigned(entry) == 0);
-        let has_money = self.transferred > 0 && (is_linked || self.transferred == shop.rest());
+        let has_money =
+            self.transferred > 0 && (is_linked || self.is_known || self.transferred == shop.rest());
         let waits = shop.is_active() && shop.rest() > 0 && sale.is_stopped && sale.open != [0, 0];
         if has_money && waits && open.is_empty() {
             return Err(Fault::WaitsInSilence);
@@ -295,7 +320,7 @@ fn shrink(setup: Setup, mut turns: Vec<Turn>, fault: Fault) -> Vec<Turn> {
 #[test]
 fn a_transfer_in_the_erp_counts_once_and_nothing_ships_unpaid() {
     let first = option("SEED", 0);
-    let (mut failures, mut found_in_erp, mut questioned) = (0, 0, 0);
+    let (mut failures, mut found_in_erp, mut questioned, mut validated) = (0, 0, 0, 0);
 
     for seed in first..first + option("SEQUENCES", 1_000) {
         let (setup, turns) = generate(seed);
@@ -303,6 +328,8 @@ fn a_transfer_in_the_erp_counts_once_and_nothing_ships_unpaid() {
 
         let service = &bank.world.service;
         found_in_erp += u32::from(service.ledger.is_paid_in_erp());
+        let has_validated = !service.shipping.validations.is_empty();
+        validated += u32::from(service.ledger.is_paid_in_erp() && has_validated);
         questioned += u32::from(service.issues.has_open(&[IssueCode::PaymentMayBeDuplicate]));
 
         let Err(fault) = result else { continue };
@@ -320,6 +347,8 @@ fn a_transfer_in_the_erp_counts_once_and_nothing_ships_unpaid() {
         }
     }
 
-    println!("{found_in_erp} orders were paid in the ERP, and {questioned} of them by card too");
+    println!(
+        "{found_in_erp} orders were paid in the ERP, {questioned} of them by card too, and {validated} shipped from the shop"
+    );
     assert_eq!(failures, 0, "see the sequences above");
 }

@@ -26,6 +26,8 @@ pub struct CustomerOrder {
     expects_transfer: bool,
     /// The numbers of the bookings that an operator has recorded as its payment.
     recorded: Vec<String>,
+    /// The numbers of the receipts that its last check has counted for it.
+    counted: Vec<String>,
 }
 
 impl CustomerOrder {
@@ -53,6 +55,7 @@ impl CustomerOrder {
             unpaid: (-ledger.balance().owed().unwrap_or_default()).max(Decimal::ZERO),
             expects_transfer: false,
             recorded: Vec::new(),
+            counted: Vec::new(),
         }
     }
 
@@ -64,8 +67,13 @@ impl CustomerOrder {
     /// Keeps the bookings that have counted for an order which was paid in the ERP. The customer's
     /// next order of the same amount must not be paid with them too.
     pub fn keep_transfers(&mut self, counted: &[AttributedMoney]) {
-        let received = counted.iter().filter(|one| one.amount > Decimal::ZERO);
-        self.recorded = received.map(|one| one.number.clone()).collect();
+        self.recorded = receipts(counted);
+    }
+
+    /// Lets the receipts that have counted for the order go on fitting it. A customer's transfer of
+    /// 100 is still for the order once that has been edited to cost 90.
+    pub fn follow(&mut self, counted: &[AttributedMoney]) {
+        self.counted = receipts(counted);
     }
 
     /// Whether a booking is on the order's customer, and has the amount of one of its payments or
@@ -73,7 +81,9 @@ impl CustomerOrder {
     #[must_use]
     pub fn fits(&self, booking: &UnassignedMoney) -> bool {
         booking.is_of_customer
-            && (self.awaits(booking) || self.amounts.contains(&booking.amount.abs()))
+            && (self.awaits(booking)
+                || self.counted.contains(&booking.number)
+                || self.amounts.contains(&booking.amount.abs()))
     }
 
     fn awaits(&self, booking: &UnassignedMoney) -> bool {
@@ -87,6 +97,11 @@ impl CustomerOrder {
     fn is_newer_than(&self, other: &CustomerOrder) -> bool {
         (self.created_at, &self.reference) > (other.created_at, &other.reference)
     }
+}
+
+fn receipts(counted: &[AttributedMoney]) -> Vec<String> {
+    let received = counted.iter().filter(|one| one.amount > Decimal::ZERO);
+    received.map(|one| one.number.clone()).collect()
 }
 
 /// The `unassigned` bookings of a sale that count for its `order`. `others` are the orders that

@@ -156,8 +156,11 @@ impl Ours {
             if transfers.is_some() && ledger.paid().is_zero() {
                 order.expect_transfer();
             }
-            if let Some(last) = last.as_ref().filter(|_| ledger.is_paid_in_erp()) {
-                order.keep_transfers(&last.unassigned);
+            if let Some(last) = &last {
+                order.follow(&last.unassigned);
+                if ledger.is_paid_in_erp() {
+                    order.keep_transfers(&last.unassigned);
+                }
             }
             attributed = attributed_money(db, tenant_id, &order, sale)?;
         }

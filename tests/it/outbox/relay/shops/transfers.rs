@@ -529,6 +529,38 @@ async fn an_entry_that_only_has_the_right_amount_needs_the_button(world: World) 
 }
 
 #[db_test(either)]
+async fn an_unnamed_entry_stays_with_its_order_through_an_edit(world: World) {
+    let mut transfer = Transfer::awaited(&world).await;
+    let unlinked = || SaleMoney {
+        unassigned: vec![unassigned(20)],
+        ..SaleMoney::default()
+    };
+    transfer.check(unlinked()).await;
+
+    transfer.change(|order| set_total(order, 15));
+    transfer.send_webhook().await;
+    transfer.check(unlinked()).await;
+    assert_eq!(transfer.issue().await["answers"], json!(["record_payment"]));
+
+    // A clerk marks it as paid, so the service books 15 beside the accountant's 20.
+    transfer.set_status("processing", true);
+    transfer.send_webhook().await;
+    let both = SaleMoney {
+        bookings: booked(&[15]).bookings,
+        ..unlinked()
+    };
+    transfer.check(both).await;
+    assert!(
+        transfer.state().ends_with("payment_differs"),
+        "{}",
+        transfer.state()
+    );
+
+    transfer.check(booked(&[15])).await;
+    assert_eq!(transfer.state(), "ships, 15 paid, processing");
+}
+
+#[db_test(either)]
 async fn the_button_does_nothing_after_the_shops_payment(world: World) {
     let mut transfer = Transfer::awaited(&world).await;
     transfer.check(booked(&[25])).await;
