@@ -1076,7 +1076,7 @@ issue_codes! {
         problem: "Checks of this order keep failing, so the service can't see its shipments or \
                   book anything for it.",
         advice: "Open the sales order in the ERP, and ask your administrator to fix the problem \
-                 described in the details. The service retries every 15 minutes.",
+                 described in the details. The service keeps trying.",
         detail: Detail::Error,
     }
 
