@@ -245,8 +245,8 @@ impl Bank {
         }
 
         // A shop calls an order Refunded even if only its second payment has gone back.
-        let is_paid_twice = (1..=self.transferred).contains(&self.by_card);
-        let is_repaid = shop.status == Status::Refunded && is_paid_twice;
+        let is_still_paid = self.by_card > 0 && self.transferred + shop.cash >= shop.total();
+        let is_repaid = shop.status == Status::Refunded && is_still_paid;
         let may_leave = matches!(shop.status, Status::Processing | Status::Completed);
         if is_leaving && !may_leave && !is_repaid {
             return Err(Fault::ShipsWhileHeld);
