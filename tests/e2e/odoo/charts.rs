@@ -223,8 +223,8 @@ impl<'a> Seller<'a> {
                    WHERE link.account_move_line_id = item.id)";
         let columns = format!(
             "state, CASE WHEN amount_residual = 0 THEN 'paid' ELSE 'open' END, \
-             (SELECT {ACCOUNT} || ':' {of_document} AND display_type = 'payment_term'), \
-             (SELECT string_agg(DISTINCT {ACCOUNT} || '/' || coalesce({tax}, 'untaxed'), ', ') \
+             (SELECT concat({ACCOUNT}, ':') {of_document} AND display_type = 'payment_term'), \
+             (SELECT string_agg(DISTINCT concat({ACCOUNT}, '/', coalesce({tax}, 'untaxed')), ', ') \
               {of_document} AND display_type = 'product')"
         );
         let odoo = &self.shop.tenant.odoo;

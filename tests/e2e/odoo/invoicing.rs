@@ -388,8 +388,13 @@ async fn unassigned_money_stops_a_payout_and_is_reported_beside_one(world: World
             "account.payment",
             &json!({"payment_type": "outbound", "partner_id": firm.customer(), "amount": 2}),
         );
+        let state = if Odoo::version() >= 20 {
+            "paid"
+        } else {
+            "in_process"
+        };
         odoo.database.execute(&format!(
-            "UPDATE public.account_payment SET state = 'in_process' WHERE id = {id}"
+            "UPDATE public.account_payment SET state = '{state}' WHERE id = {id}"
         ));
         is_reported_until("account.payment", "action_draft").await;
     }

@@ -166,7 +166,11 @@ async fn a_change_is_applied_until_goods_have_left(world: World) {
     };
     let notes = |city: &str| {
         let table = format!("mail_message WHERE model = 'sale.order' AND body LIKE '%{city}%'");
-        tenant.odoo.lines("body", &table)
+        // Odoo 20 wraps a note in another element than 19.
+        tenant.odoo.lines(
+            "regexp_replace(body, '^<[a-z]+>|</[a-z]+>$', '', 'g')",
+            &table,
+        )
     };
     let lines = [line("a", "RENAMED", 3), line("c", "MUG-01", 4)];
     let mut changed = order("1", &lines, "Mainz");
@@ -197,7 +201,7 @@ async fn a_change_is_applied_until_goods_have_left(world: World) {
     tenant.proxy.lose_response_to("message_post");
     tenant.relay.drain(&world).await;
     assert_eq!(city(), ["Mainz"; 2]);
-    assert_snapshot!(masked(&notes("Trier").join("\n")), @"<span>The order was changed: the shipping address (now 'Lovelace, Ring 1, Trier, DE', was 'Lovelace, Ring 1, Mainz, DE'); the customer's note (now '', was 'Back door').<br>This was not applied in full: all goods have already shipped to the old address; ask the carrier to redirect them.<br>Message: msg_[id]</span>");
+    assert_snapshot!(masked(&notes("Trier").join("\n")), @"The order was changed: the shipping address (now 'Lovelace, Ring 1, Trier, DE', was 'Lovelace, Ring 1, Mainz, DE'); the customer's note (now '', was 'Back door').<br>This was not applied in full: all goods have already shipped to the old address; ask the carrier to redirect them.<br>Message: msg_[id]");
     let issue = world.rows("SELECT params FROM issues WHERE code = 'change_rejected'");
     let params: Value =
         serde_json::from_str(issue[0]["params"].as_str().expect("text")).expect("JSON");

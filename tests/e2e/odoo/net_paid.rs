@@ -266,7 +266,8 @@ async fn a_restored_odoo_gets_its_money_back_and_neither_ships_nor_invoices_agai
     let note = odoo
         .lines("note", &format!("stock_picking WHERE id = {delivery}"))
         .concat();
-    assert_snapshot!(note, @"<p><strong>Check before shipping, the order in the shop differs: 1 of 'MUG-01' have already shipped, but the ERP shows only 0 as shipped; do not ship those goods again.</strong></p><span>Payment: card<br>Shipping: DHL Paket</span>");
+    // Odoo 20 wraps the second part in another element than 19.
+    assert_snapshot!(note.replace("span>", "p>"), @"<p><strong>Check before shipping, the order in the shop differs: 1 of 'MUG-01' have already shipped, but the ERP shows only 0 as shipped; do not ship those goods again.</strong></p><p>Payment: card<br>Shipping: DHL Paket</p>");
 
     // The warehouse marks the goods as shipped. The invoice is still left to staff.
     shop.tenant.validate(delivery, 1, "JD1");

@@ -157,7 +157,8 @@ async fn an_unrelated_change_does_not_bring_back_what_staff_have_removed(world: 
         .tenant
         .odoo
         .lines("note", "stock_picking WHERE state <> 'cancel'");
-    assert_snapshot!(notes.join("\n"), @"<p><strong>Check before shipping, the order in the shop differs: the sales order has 0 of 'BOOK', but the order has 1.</strong></p><span>Payment: stripe<br>Shipping: DHL Paket</span>");
+    // Odoo 20 wraps the second part in another element than 19.
+    assert_snapshot!(notes.join("\n").replace("span>", "p>"), @"<p><strong>Check before shipping, the order in the shop differs: the sales order has 0 of 'BOOK', but the order has 1.</strong></p><p>Payment: stripe<br>Shipping: DHL Paket</p>");
     shop.edit(&[(MUG, 1)]).await;
     shop.refund("24.00", &[]).await;
     shop.expect("sale 17.80 1", &[]);

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use support::db_test;
 use support::world::World;
 
+use super::server::Odoo;
 use super::tenant::{Tenant, connection, secrets};
 
 async fn figures(tenant: &Tenant<'_>, warehouses: &[i64]) -> Result<Figures, Failure> {
@@ -126,7 +127,7 @@ async fn a_quotation_for_a_kit_claims_its_components(world: World) {
     };
     let tin = create_kit(
         "TIN",
-        json!({"product_id": tea, "product_qty": 250, "product_uom_id": gram}),
+        json!({"product_id": tea, "product_qty": 250, unit_of_component(): gram}),
     );
     create_kit("BOX", json!({"product_id": tin, "product_qty": 2}));
 
@@ -171,7 +172,7 @@ async fn a_kit_has_what_quotations_and_pending_orders_leave_of_its_components(wo
     let bill = json!({
         "product_tmpl_id": odoo.id("product_template"), "type": "phantom",
         "bom_line_ids": [
-            [0, 0, {"product_id": tea, "product_qty": 250, "product_uom_id": gram}],
+            [0, 0, {"product_id": tea, "product_qty": 250, unit_of_component(): gram}],
             [0, 0, {"product_id": lid, "product_qty": 1}],
         ],
     });
@@ -211,4 +212,13 @@ async fn a_kit_has_what_quotations_and_pending_orders_leave_of_its_components(wo
         &json!({"ids": [gram], "vals": {"active": false}}),
     );
     assert_eq!(tins(&pending).await, pieces(6), "grams are archived");
+}
+
+/// The field of a kit's component that has its unit.
+fn unit_of_component() -> &'static str {
+    if Odoo::version() >= 20 {
+        "uom_id"
+    } else {
+        "product_uom_id"
+    }
 }

@@ -9,7 +9,10 @@ env["ir.module.module"].search([("name", "in", ["l10n_fr_account", "l10n_eu_oss"
 
 # Without this context, Odoo would choose a chart by itself.
 env.company.with_context(chart_template_load=True).country_id = env.ref("base.fr")
-env["account.chart.template"].try_loading("fr", env.company, install_demo=False)
+charts = env["account.chart.template"]
+# Odoo 20 has one chart for companies and one for associations.
+chart = "fr_comp" if "fr_comp" in charts._get_chart_template_mapping() else "fr"
+charts.try_loading(chart, env.company, install_demo=False)
 
 # The chart archives its reduced rates.
 for name in ("tva_intermediaire", "tva_intermediaire_encaissement"):

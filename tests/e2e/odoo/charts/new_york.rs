@@ -22,6 +22,15 @@ const STATE: Rate = (1, "NY State", None);
 const ALBANY: Rate = (2, "Albany County", Some("ALBANY"));
 const SYRACUSE: Rate = (3, "Local tax", Some("SYRACUSE"));
 
+/// An invoice that is paid, and has this tax. In Odoo 20, the chart's accounts have no numbers.
+fn paid_with(tax: &str) -> String {
+    if Odoo::version() >= 20 {
+        format!("posted paid : /{tax}")
+    } else {
+        format!("posted paid 121000: 400000/{tax}")
+    }
+}
+
 impl<'a> Seller<'a> {
     /// Prices exclude tax. Odoo has taxes for the state and for Albany, and the former is chosen.
     fn in_new_york(world: &'a World) -> Seller<'a> {
@@ -116,7 +125,7 @@ impl<'a> Seller<'a> {
         self.shop.move_to("1 Other Street").await;
         self.shop.settle().await;
         self.deliver().await;
-        assert_eq!(self.booked(), "posted paid 121000: 400000/NY State 4%");
+        assert_eq!(self.booked(), paid_with("NY State 4%"));
         self.shop.expect_agreement();
     }
 
@@ -138,7 +147,7 @@ impl<'a> Seller<'a> {
         self.choose_for_tax_free("EXPORT").await;
         for number in numbers {
             self.shop.turn_to(&number);
-            assert_eq!(self.booked(), "posted paid 121000: 400000/0%");
+            assert_eq!(self.booked(), paid_with("0%"));
         }
     }
 
