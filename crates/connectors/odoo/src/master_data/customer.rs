@@ -99,11 +99,12 @@ pub(crate) async fn find_or_create(
         customer = create_customer(session, order, &id, billing, message).await?;
         contacts = contacts_of(api, &customer).await?;
 
-        // A correction may have turned that customer into the buyer's company, too.
+        // A correction may have turned that customer into the buyer's company, too. In Odoo 20, only
+        // its name shows that.
         while company_name(order).is_none()
             && let Some(stored) = customer.record(&contacts)
-            && is_stored_company(stored)
             && is_another_buyer(stored, order, &name)
+            && (is_stored_company(stored) || !api.keeps_company_flag().await?)
         {
             let id = ExternalId::of(&[session.tenant, "buyer", &key, &customer.id.to_string()]);
             customer = create_customer(session, order, &id, billing, message).await?;
