@@ -1319,3 +1319,20 @@ fn the_other_issues_wait_for_the_answer_about_a_duplicate_refund() {
         assert_properties_hold(setup, &steps);
     }
 }
+
+#[test]
+fn a_payment_that_has_waited_for_a_hold_overpays_a_reduced_order() {
+    let setup = Setup {
+        ordered: [2, 1],
+        erp: Erp::FollowsMessages,
+        ..BY_TRANSFER
+    };
+    let steps = [
+        Step::plain(RefundPiece(0)),
+        with(Pay, Webhook::Lost),
+        Step::plain(Event::Hold),
+        Step::plain(Edit(0, -1)),
+    ];
+    assert_properties_hold(setup, &steps);
+    assert_properties_hold(setup, &steps[1..]);
+}

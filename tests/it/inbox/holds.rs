@@ -340,6 +340,31 @@ async fn a_payment_that_would_release_held_goods_waits_until_the_order_is_resume
 }
 
 #[db_test(either)]
+async fn such_a_payment_follows_a_reduction_and_leaves_a_refund_due(world: World) {
+    let (shop, _erp) = paid_and_held_after_export(&world).await;
+
+    for (hour, status, payments) in [(10, "on-hold", 0), (11, "processing", 1)] {
+        let mut order = at(hour, status, true);
+        let line = &mut order["line_items"][0];
+        (line["subtotal"], line["total"]) = (json!("1.00"), json!("1.00"));
+        (line["subtotal_tax"], line["total_tax"]) = (json!("0.00"), json!("0.00"));
+        line["taxes"] = json!([]);
+        order["line_items"] = json!([line]);
+        (order["shipping_lines"], order["tax_lines"]) = (json!([]), json!([]));
+        (order["total"], order["total_tax"]) = (json!("1.00"), json!("0.00"));
+
+        send(&world, &shop, &order).await;
+        assert_eq!(world.count("payments"), payments);
+    }
+    assert!(
+        super::has(&world, "paid_not_refunded"),
+        "{:?}",
+        codes(&world)
+    );
+    assert!(!super::has(&world, "payment_mismatch"));
+}
+
+#[db_test(either)]
 async fn such_a_payment_follows_a_cancellation_and_releases_nothing(world: World) {
     let (shop, _erp) = paid_and_held_after_export(&world).await;
 

@@ -216,7 +216,10 @@ impl Ledger {
         // Edits do not reach an order that is cancelled or being cancelled, so its total may be out
         // of date. The order costs 30 here, but the shop has raised it to 70, and the customer has
         // paid that. The first payment therefore counts as the whole price, whatever its amount.
-        let may_exceed_total = !self.state.is_active() && self.paid.is_zero();
+        // So does one that was made in full before a reduction, and has waited for the end of a hold.
+        let is_whole_price =
+            !self.state.is_active() || (payment.in_full == Some(true) && self.awaits_payment);
+        let may_exceed_total = is_whole_price && self.paid.is_zero();
         let payable = self.payable_by(payment);
 
         // A wrong state or currency is reported before a wrong amount.

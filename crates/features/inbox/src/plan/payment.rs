@@ -28,8 +28,8 @@ struct PaymentToRecord<'a> {
     payment: &'a ShopPayment,
     amount: Decimal,
     currency: Currency,
-    /// Whether the shop has raised the order since, so that the amount no longer covers it.
-    is_raised_since: bool,
+    /// Whether the shop has changed the order since, so that the amount is no longer its price.
+    is_edited_since: bool,
 }
 
 impl PaymentToRecord<'_> {
@@ -45,9 +45,10 @@ impl PaymentToRecord<'_> {
             "paidAt": db::rfc3339(payment.paid_at),
         });
 
-        // Without this field the order would count as partly paid, and nobody would ask for the
-        // rest. Other payments lack the field, so that they keep their fingerprint.
-        if self.is_raised_since {
+        // Without this field a raised order would count as partly paid, and nobody would ask for the
+        // rest. A reduced one would reject the payment. Other payments lack the field, so that they
+        // keep their fingerprint.
+        if self.is_edited_since {
             body["inFull"] = json!(true);
         }
         body
@@ -110,11 +111,12 @@ impl InboxPlanner<'_> {
         if amount <= Decimal::ZERO {
             return;
         }
+        let is_reduced_on_hold = amount > price_now && self.has_issue(IssueCode::PaymentOnHold);
         let to_record = PaymentToRecord {
             payment,
             amount,
             currency,
-            is_raised_since: amount < price_now,
+            is_edited_since: amount < price_now || is_reduced_on_hold,
         };
 
         if self.would_payment_break_hold(ours) {
@@ -150,7 +152,7 @@ impl InboxPlanner<'_> {
             payment,
             amount,
             currency,
-            is_raised_since: false,
+            is_edited_since: false,
         };
 
         // It's rejected as a duplicate if the order has it already.
