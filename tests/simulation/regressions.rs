@@ -1336,3 +1336,17 @@ fn a_payment_that_has_waited_for_a_hold_overpays_a_reduced_order() {
     assert_properties_hold(setup, &steps);
     assert_properties_hold(setup, &steps[1..]);
 }
+
+#[test]
+fn staff_are_told_to_stop_the_goods_in_doubt_that_they_have_released() {
+    let setup = Setup { ..BY_CARD };
+    assert_properties_hold(
+        setup,
+        &[
+            Event::RefundByHand(10, ManualReturn::Bank),
+            RefundPiece(0),
+            Event::EditInErp(ErpEdit::Confirm),
+        ]
+        .map(Step::plain),
+    );
+}

@@ -577,7 +577,8 @@ fn are_goods_stopped_for_answer(facts: &Facts, open: &[Issue]) -> bool {
         .is_some_and(|sale| !sale.goods.is_leaving());
 
     let is_told = |issue: &Issue| {
-        issue.code == IssueCode::RefundMayBeDuplicate && issue.text().contains("Stop the delivery")
+        [IssueCode::RefundMayBeDuplicate, IssueCode::DeliveryDiffers].contains(&issue.code)
+            && issue.text().contains("Stop the delivery")
     };
 
     is_asked_about_duplicate(open) && (is_stopped || open.iter().any(is_told))
