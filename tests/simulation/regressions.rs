@@ -1350,3 +1350,17 @@ fn staff_are_told_to_stop_the_goods_in_doubt_that_they_have_released() {
         .map(Step::plain),
     );
 }
+
+#[test]
+fn a_completed_order_is_asked_about_even_if_all_its_goods_are_refunded() {
+    let setup = Setup {
+        ordered: [1, 0],
+        erp: Erp::FollowsMessages,
+        has_clerk: false,
+        ..BY_CARD
+    };
+    assert_properties_hold(
+        setup,
+        &[Event::Complete, RefundPiece(0), RefundRest].map(Step::plain),
+    );
+}

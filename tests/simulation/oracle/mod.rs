@@ -542,6 +542,7 @@ fn is_work_due(issue: &Issue, facts: &Facts, sale: &SaleFacts, price: i64) -> bo
         C::GoodsStopped | C::PaymentOnHold => shop.status == Status::OnHold || has_ended,
         C::CancelRejected => has_ended || facts.has_operator_cancelled,
         C::RefundedButShipped => has_ended && has_shipped,
+        C::RefundedAfterCompletion => has_ended && shop.was_completed,
         C::CancelledAfterShipping => sale.is_cancelled && has_shipped,
         C::ReopenedInErp => !sale.is_cancelled && (has_ended || facts.has_operator_cancelled),
         C::ReopenWaiting => shop.is_active() && has_ended,
