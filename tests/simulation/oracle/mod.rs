@@ -484,7 +484,11 @@ fn is_false_alarm(issue: &Issue, facts: &Facts, found: &[Difference], open: &[Is
         }
         C::RefundedGoodsUnclear => !goods::is_shipped_line_refunded(shop, goods),
         // Until that answer, the service has only the shop's word that a refund has moved money.
-        C::PaymentDiffers if is_open(C::RefundMayBeReversal) && shop.unreturned() > 0 => false,
+        C::PaymentDiffers | C::RefundedButShipped
+            if is_open(C::RefundMayBeReversal) && shop.unreturned() > 0 =>
+        {
+            false
+        }
         C::PaymentDiffers => {
             !facts.has_unrecorded_chargeback && books_are(&|books| money::is_right(facts, books))
         }
