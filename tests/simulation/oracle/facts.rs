@@ -77,6 +77,8 @@ pub struct GoodsFacts {
     pub has_dropped_pieces: bool,
     pub has_lost_shipment: bool,
     pub has_lost_return: bool,
+    /// Whether the ERP holds the sale, and a restore may be the cause.
+    pub is_held_after_restore: bool,
 }
 
 #[derive(Clone, Debug, Default)]

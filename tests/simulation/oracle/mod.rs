@@ -507,6 +507,9 @@ fn is_false_alarm(issue: &Issue, facts: &Facts, found: &[Difference], open: &[Is
         // The goods have to wait for that answer, whatever it is going to be.
         C::DeliveryDiffers if is_open(C::RefundMayBeReversal) && goods.is_leaving() => false,
 
+        // A hold that the shop has ended would stop any goods that are added later.
+        C::DeliveryDiffers if goods.is_held_after_restore && !goods::has_to_wait(shop) => false,
+
         // After a reduction the oracle cannot tell which of a refund's quantities count. And goods
         // have come back even if a restore has lost their return, or if the order has to wait.
         C::GoodsReturned

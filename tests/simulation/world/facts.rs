@@ -75,6 +75,7 @@ impl World {
             has_dropped_pieces: sale.edits.dropped != [0, 0],
             has_lost_shipment: sale.lost_pieces() != [0, 0],
             has_lost_return: sale.has_lost_return(),
+            is_held_after_restore: sale.is_stopped && sale.past.was_restored,
         };
 
         // A backup can have a line that was refunded, and has since been removed. Only the goods and
