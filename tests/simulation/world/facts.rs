@@ -111,9 +111,10 @@ impl World {
         };
 
         // A new invoice with a wrong total does not replace the lost one. Nor does one that has
-        // neither the lost total nor the whole sale.
+        // neither the lost total nor the whole sale, which a cancelled sale no longer shows.
         let has_wrong_total = !sale.is_cancelled && sale.net() != sale.net_as_sent();
-        let has_other_part = books.invoiced() != past.invoiced && sale.to_invoice() > 0;
+        let has_other_part =
+            books.invoiced() != past.invoiced && (sale.is_cancelled || sale.to_invoice() > 0);
         let is_wrongly_replaced =
             past.invoiced > 0 && past.is_invoiced_anew && (has_wrong_total || has_other_part);
 
