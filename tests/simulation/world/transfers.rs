@@ -244,8 +244,9 @@ impl Bank {
             return Err(Fault::ShipsUnpaid);
         }
 
-        // A shop calls an order Refunded even if only its second payment has gone back.
-        let is_still_paid = self.by_card > 0 && self.transferred + shop.cash >= shop.total();
+        // A shop calls an order Refunded even if only an overpayment has gone back.
+        let paid_out: i64 = shop.refunds.iter().map(|refund| refund.paid_out).sum();
+        let is_still_paid = self.received() - paid_out >= shop.total();
         let is_repaid = shop.status == Status::Refunded && is_still_paid;
         let may_leave = matches!(shop.status, Status::Processing | Status::Completed);
         if is_leaving && !may_leave && !is_repaid {
