@@ -187,6 +187,7 @@ impl Bank {
     }
 
     /// Does what the connector does: reads the shop's order, and marks it as paid if it still waits.
+    /// The inbox then fetches that order.
     fn announce(&mut self, webhook: Webhook) {
         let is_due = std::mem::take(&mut self.world.service.announces_payment);
         let shop = &self.world.shop;
@@ -197,6 +198,9 @@ impl Bank {
                 (shop.status, shop.paid_at) = (Status::Processing, Some(tick));
                 (shop.paid, shop.cash) = (paid, paid);
             });
+        }
+        if is_due {
+            self.world.poll_shop();
         }
     }
 
