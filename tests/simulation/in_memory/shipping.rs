@@ -77,7 +77,11 @@ impl Service {
         if step == Step::Validate && shipping.last_request != request {
             (shipping.open_request, shipping.last_request) = (request, request);
         } else {
-            shipping.asks_staff = step != Step::Nothing;
+            // The question to the shop lists a completed order about which nothing is decided.
+            let is_listed = shipping.shipment.is_none()
+                && shipping.statuses.includes(&self.snapshot.status)
+                && self.ledger.stop().is_none();
+            shipping.asks_staff = step != Step::Nothing || is_listed;
         }
     }
 
