@@ -59,7 +59,7 @@ ifeq ($(ONLY),api)
 	@sh tests/tools/need-python.sh
 	SEQUENCES=$(or $(SEQUENCES),300) SEED=$(or $(SEED),0) $(CARGO) test --locked --test simulation -- --nocapture public_api
 else
-	SEQUENCES=$(or $(SEQUENCES),1000000) SEED=$(or $(SEED),0) $(CARGO) test --locked --test simulation -- --nocapture --skip public_api
+	SEQUENCES=$(or $(SEQUENCES),1000000) SEED=$(or $(SEED),0) $(CARGO) test --locked --release --test simulation -- --nocapture --skip public_api
 endif
 
 ## make chaos       inject failures, and write the report (MINUTES=30, SEED)

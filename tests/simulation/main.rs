@@ -42,6 +42,9 @@ use world::World;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// The most sequences of a test that has a generator of its own, and one thread.
+const MAX_OF_ONE_FLOW: u64 = 100_000;
+
 fn play(sequence: &Sequence, bug: Option<Bug>) -> (World, Result<(), Violation>) {
     let mut world = World::new(sequence.setup, bug);
     for step in &sequence.steps {

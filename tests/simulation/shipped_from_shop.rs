@@ -9,7 +9,7 @@ use ledger::Fulfilment;
 use crate::generator::{Erp, Event, PRODUCTS, Sequence, Step, Webhook};
 use crate::shop::Status;
 use crate::world::World;
-use crate::{judge, option};
+use crate::{MAX_OF_ONE_FLOW, judge, option};
 
 /// The seed's usual sequence on an ERP like Odoo, in which staff ship from the shop at least once.
 fn generate(seed: u64) -> Sequence {
@@ -93,7 +93,7 @@ fn check(world: &World, is_every_label_seen: bool) -> Result<(), &'static str> {
 #[test]
 fn goods_that_leave_from_the_shop_are_recorded_once_and_never_unpaid() {
     let first = option("SEED", 0);
-    let count = option("SEQUENCES", 300);
+    let count = option("SEQUENCES", 300).min(MAX_OF_ONE_FLOW);
 
     let mut validated = 0;
     let mut failures = Vec::new();

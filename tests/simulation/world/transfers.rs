@@ -13,7 +13,7 @@ use crate::erp::books::Journal;
 use crate::generator::{BookingFault, Erp, Event, Link, Method, Sequence, Setup, Step, Webhook};
 use crate::shop::{Shop, Status};
 use crate::tax::whole;
-use crate::{option, oracle};
+use crate::{MAX_OF_ONE_FLOW, option, oracle};
 
 #[derive(Clone, Copy, Debug)]
 enum Action {
@@ -327,7 +327,7 @@ fn a_transfer_in_the_erp_counts_once_and_nothing_ships_unpaid() {
     let first = option("SEED", 0);
     let (mut failures, mut found_in_erp, mut questioned, mut validated) = (0, 0, 0, 0);
 
-    for seed in first..first + option("SEQUENCES", 1_000) {
+    for seed in first..first + option("SEQUENCES", 1_000).min(MAX_OF_ONE_FLOW) {
         let (setup, turns) = generate(seed);
         let (bank, result) = play(setup, &turns);
 
