@@ -84,10 +84,17 @@ impl<'a> LineTaxes<'a> {
             .as_ref()
             .ok()
             .and_then(|taxes| taxes.first().copied());
+
+        // Odoo 20's French chart puts its position for all EU consumers before those of the One Stop
+        // Shop, and so detects the seller's own tax for Austria.
+        let is_of_destination = !self.catalogue.is_at_home
+            && wanted.chosen.is_none()
+            && otherwise.is_some_and(|tax| tax.is_for_destination);
         let fitting = |own: &mut dyn Iterator<Item = &i64>| {
             let mut taxes: Vec<&Tax> = own
                 .flat_map(|id| mapped(self.catalogue, *id, wanted, self.is_tax_free))
                 .filter(|tax| self.has_price_mode(tax, otherwise))
+                .filter(|tax| tax.is_for_destination || !is_of_destination)
                 .collect();
             taxes.sort_by_key(|tax| tax.id);
             taxes.dedup();
