@@ -3,7 +3,11 @@
 
 use connector::Failure;
 use connector::erp::Gateway;
+use connector::erp::sale_options::SaleOptions;
+use connector::erp::tax::{Tax, TaxResolver};
 use insta::assert_snapshot;
+use model::body::Body;
+use model::order::Order;
 use serde_json::{Value, json};
 use support::db_test;
 use support::erp::{Request, http_response};
@@ -302,4 +306,37 @@ async fn the_check_tries_the_rates_and_the_payment_methods_of_a_shop(world: Worl
     shop 'woocommerce/sk': several regional rates, such as 21@woocommerce/sk#4 and 21@woocommerce/sk#6, would be booked as 'State 21%'; if they're owed to different authorities, run 'erp change' with an option such as --tax '21@woocommerce/sk#6=TAX'
     shop 'woocommerce/sk': payments by bacs aren't booked, which is right if they reach Odoo with a bank statement; otherwise run 'erp change' with an option such as --journal bacs=JOURNAL
     ");
+}
+
+#[db_test(either)]
+async fn the_first_order_with_a_regional_rate_decides_what_that_rate_stands_for(world: World) {
+    let shop = world.caller(TENANT, "shop", &["orders:write"]);
+    set(
+        &world,
+        &sales::connection("odoo", "http://127.0.0.1:1", r#"{"database":"shop"}"#),
+    );
+    let orders = ["GA", "HI"].map(|region| {
+        let tax = json!({"rate": 4, "rateId": region, "label": region});
+        let line = json!({"sku": "MUG", "qty": 1, "total": 100, "taxes": [tax]});
+        json!({"customerId": "c", "currency": "USD", "shippingAddress": {"country": "US"}, "items": [line]})
+    });
+    for (key, order) in ["first", "second"].into_iter().zip(&orders) {
+        shop.post("/v1/orders", key, order).await.expect(201);
+    }
+
+    let stored = &world.rows("SELECT mappings FROM connections WHERE kind = 'odoo'")[0]["mappings"];
+    let mut options = SaleOptions::default();
+    options
+        .apply(stored.as_str().expect("text"))
+        .expect("they are valid");
+
+    let taxes = [Tax::new(1, "Georgia 4%".to_owned(), 4.into(), false)];
+    let has_tax = orders.map(|order| {
+        let json = model::json::parse(order.to_string().as_bytes()).expect("it is JSON");
+        let order = Order::parse(&json).expect("it is an order");
+        let resolver =
+            TaxResolver::new(&order, &taxes, &options.taxes).after(&options.first_regions);
+        resolver.of_line(&order.items[0]).is_ok()
+    });
+    assert_eq!(has_tax, [true, false]);
 }
