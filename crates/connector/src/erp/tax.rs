@@ -223,6 +223,7 @@ pub struct SingleRate<'a> {
 pub struct TaxResolver<'a> {
     taxes: &'a [Tax],
     country: Option<&'a str>,
+    state: &'a str,
     choices: &'a [Named],
     first_regions: Option<&'a FirstRegions>,
     /// Whether a tax-free sale to a business in the EU must have a tax.
@@ -237,6 +238,7 @@ impl<'a> TaxResolver<'a> {
         TaxResolver {
             taxes,
             country: charged_country(order, None),
+            state: regional::state_of(order),
             choices,
             first_regions: None,
             requires_reason: true,

@@ -316,9 +316,9 @@ async fn the_first_order_with_a_regional_rate_decides_what_that_rate_stands_for(
         &sales::connection("odoo", "http://127.0.0.1:1", r#"{"database":"shop"}"#),
     );
     let orders = ["GA", "HI"].map(|region| {
-        let tax = json!({"rate": 4, "rateId": region, "label": region});
+        let tax = json!({"rate": 4, "rateId": region, "label": "State tax"});
         let line = json!({"sku": "MUG", "qty": 1, "total": 100, "taxes": [tax]});
-        json!({"customerId": "c", "currency": "USD", "shippingAddress": {"country": "US"}, "items": [line]})
+        json!({"customerId": "c", "currency": "USD", "shippingAddress": {"country": "US", "region": region}, "items": [line]})
     });
     for (key, order) in ["first", "second"].into_iter().zip(&orders) {
         shop.post("/v1/orders", key, order).await.expect(201);

@@ -36,15 +36,28 @@ impl<'a> Part<'a> {
         })
     }
 
-    /// A shop may list one region's tax once for each postcode, so a label counts before an id.
-    fn region(&self) -> Option<&'a str> {
+    /// The two ways to recognise a regional rate: its id, and its label in the order's state. A shop
+    /// may list one tax once for each postcode, and may call every state's tax "State tax".
+    fn names(&self, state: &str) -> Option<[String; 2]> {
         let id = self.id?;
-        Some(if self.label.is_empty() {
+        let label = if self.label.is_empty() {
             id
         } else {
             self.label
-        })
+        };
+        Some([id.to_owned(), format!("{state}: {label}")])
     }
+}
+
+/// The state or province to which an order goes. Empty if it names none.
+pub(super) fn state_of(order: &Order) -> &str {
+    let address = order
+        .shipping_address
+        .as_ref()
+        .or(order.billing_address.as_ref());
+    address
+        .and_then(|address| address.region.as_deref())
+        .unwrap_or_default()
 }
 
 /// For each rate, the regions of the first order that had a regional tax of that rate. The ERP's
@@ -64,11 +77,14 @@ impl FirstRegions {
 
         for part in order.items.iter().flat_map(Part::all) {
             let rate = part.rate.to_string();
-            if let Some(region) = part.region()
+            if let Some(names) = part.names(state_of(order))
                 && room > 0
                 && !self.0.contains_key(&rate)
             {
-                room -= usize::from(new.entry(rate).or_default().insert(region.to_owned()));
+                let regions = new.entry(rate).or_default();
+                for name in names {
+                    room = room.saturating_sub(regions.insert(name).into());
+                }
             }
         }
 
@@ -77,11 +93,11 @@ impl FirstRegions {
         has_new
     }
 
-    fn has_other_than(&self, part: &Part<'_>) -> bool {
+    fn has_other_than(&self, part: &Part<'_>, state: &str) -> bool {
         let first = self.0.get(&part.rate.to_string());
         first
-            .zip(part.region())
-            .is_some_and(|(first, region)| !first.contains(region))
+            .zip(part.names(state))
+            .is_some_and(|(first, names)| !names.iter().any(|name| first.contains(name)))
     }
 }
 
@@ -153,7 +169,7 @@ impl<'a> TaxResolver<'a> {
 
         let is_later = |part: &Part<'_>| {
             self.first_regions
-                .is_some_and(|first| first.has_other_than(part))
+                .is_some_and(|first| first.has_other_than(part, self.state))
         };
 
         // Without any single tax of the rate, only a group can fit, and it's for the first regions.
