@@ -13,7 +13,7 @@ resources:
 images:
   - name: order-service
     newName: registry.example/order-service
-    newTag: 1.1.0
+    newTag: 1.2.0
   # For backup and restore. Use your server's major version.
   - name: postgres
     newName: docker.io/library/postgres
