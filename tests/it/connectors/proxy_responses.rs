@@ -109,12 +109,14 @@ async fn long_response_is_truncated(world: World) {
         create(&shop, &number.to_string()).await;
         relay.drain(&world).await;
     }
-    let longest = "SELECT max(length(detail)) AS detail, (SELECT max(length(erp_reference)) FROM orders) AS name FROM attempts";
-    let longest = &world.rows(longest)[0];
-    assert!(
-        longest["detail"].as_i64() <= Some(500) && longest["name"].as_i64() <= Some(255),
-        "{longest}"
-    );
+    for (column, table, most) in [
+        ("detail", "attempts", 500),
+        ("erp_reference", "orders", 255),
+    ] {
+        let longest = format!("SELECT max(length({column})) AS longest FROM {table}");
+        let longest = world.rows(&longest)[0]["longest"].as_i64();
+        assert!(longest <= Some(most), "{column}: {longest:?}");
+    }
     assert_eq!(
         world.rows("SELECT status FROM orders ORDER BY created_at"),
         [

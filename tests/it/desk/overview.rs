@@ -190,7 +190,8 @@ async fn only_the_pages_about_issues_count_more_than_a_hundred(world: World) {
     world.database().execute(
         "WITH RECURSIVE n (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM n WHERE n < 119) \
          INSERT INTO issues (tenant_id, issue_id, channel, external_order_id, code, subject, params, state, created_at, checked_at) \
-         SELECT tenant_id, issue_id || n, channel, 'other-' || n, code, subject, params, state, created_at, checked_at FROM issues, n",
+         SELECT tenant_id, issue_id || n, channel, 'other-' || n, code, subject, params, state, created_at, checked_at FROM issues, n \
+         WHERE tenant_id = 'acme'",
     );
 
     let operator = Operator::new(&world).await;

@@ -100,12 +100,16 @@ impl Citus {
         }))
     }
 
-    /// Drops a database on the workers. The coordinator drops it like any other server.
-    pub(crate) fn drop_on_workers(&self, name: &str) -> QueryResult<()> {
+    /// Drops a database on every server.
+    pub(crate) fn drop_database(&self, name: &str) -> QueryResult<()> {
         let statement = format!("DROP DATABASE IF EXISTS \"{name}\" WITH (FORCE)");
-        self.servers[1..]
-            .iter()
-            .try_for_each(|worker| worker.administer(&statement))
+
+        // Citus starts a background worker for each database, and one that is just starting escapes
+        // the first attempt.
+        self.servers.iter().try_for_each(|server| {
+            let drop = || server.administer(&statement);
+            drop().or_else(|_| drop()).or_else(|_| drop())
+        })
     }
 
     /// A database can be copied only while nobody is connected to it, not even Citus itself.

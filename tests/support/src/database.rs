@@ -231,10 +231,11 @@ impl Database {
 impl Drop for Database {
     fn drop(&mut self) {
         if let Place::Postgres { name: Some(name) } = &self.place {
-            let mut dropped = Cluster::shared().drop_database(name);
-            if citus::is_enabled() {
-                dropped = dropped.and(Citus::shared().drop_on_workers(name));
-            }
+            let dropped = if citus::is_enabled() {
+                Citus::shared().drop_database(name)
+            } else {
+                Cluster::shared().drop_database(name)
+            };
 
             // A second panic would abort the test run and hide the first.
             assert!(
