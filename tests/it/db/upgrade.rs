@@ -32,7 +32,8 @@ const RELEASES: &[&str] = &[
     "0.4.0",   // 050109fb
     "0.5.0",   // 1267a928
     "1.0.0",   // 1948d797
-    "1.1.0",
+    "1.1.0",   // 143e224c
+    "1.2.0",
 ];
 
 /// A saved database.
@@ -68,7 +69,14 @@ impl Saved {
     /// Loads the database as its release left it.
     pub fn load(self, dialect: Dialect) -> Database {
         let database = Database::empty(dialect);
-        database.execute(&self.read(dialect, "sql"));
+        let dump = self.read(dialect, "sql");
+        database.execute(&dump);
+
+        // It stands for the database that the release ran on, which isn't a restored dump.
+        if dump.contains("restore_marker") && dialect == Dialect::Postgres {
+            let mut db = crate::server::retention::connect(&database);
+            db.clear_backup_mark().expect("the database works");
+        }
         database
     }
 

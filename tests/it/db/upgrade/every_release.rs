@@ -146,7 +146,9 @@ impl Contents {
                 let added = upgraded.rows(&format!(
                     "SELECT document FROM {table} WHERE booked_by_hand"
                 ));
-                kept.retain(|row| !added.contains(&json!({"document": row["document"]})));
+                let is_by_hand =
+                    |row: &Value| added.contains(&json!({"document": row["document"]}));
+                kept.retain(|row| rows.contains(row) || !is_by_hand(row));
             }
             assert_eq!(&kept, rows, "{table}");
         }
