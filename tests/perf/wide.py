@@ -1,9 +1,9 @@
 """`make bench ONLY=wide`: times the API's routes, the desk and the commands at two sizes, on both databases.
 
 The run fails if ten times the data makes an operation on one order or page more than twice as slow, or one on all
-rows more than twelve times as slow. Slow operations are timed only once, and again if that timing is beyond the
-limit. Desk pages are found by following links. Routes and commands that no step calls are listed, so that a new one is
-noticed.
+rows more than twelve times as slow. At the larger size, slow operations are timed only once, and again if that
+timing is beyond the limit. Desk pages are found by following links. Routes and commands that no step calls are listed,
+so that a new one is noticed.
 """
 
 import argparse
@@ -179,10 +179,12 @@ def measure(service: Service, sql: Sql, is_sqlite: bool, copy_of: Copy, orders: 
     service.serve()
 
     year, small, large = wide_data.Year(service, sql, is_sqlite, orders // COPIES), Timer(service), Timer(service)
-    for size, timer in ((orders, small), (10 * orders, large)):
-        year.grow(size)
-        everything(timer, copy_of)
+    year.grow(orders)
+    for _ in range(CONFIRMATIONS):
+        everything(small, copy_of)
 
+    year.grow(10 * orders)
+    everything(large, copy_of)
     for _ in range(CONFIRMATIONS - 1):
         if any(len(large.milliseconds[name]) < CONFIRMATIONS for name in beyond_limit(small, large)):
             everything(large, copy_of)

@@ -9,6 +9,7 @@ from functools import partial
 from itertools import count
 from statistics import median
 from typing import Any
+from urllib.parse import urlencode
 
 import wide_data
 from fixtures import Service
@@ -71,7 +72,13 @@ class Timer:
 
     def difference(self) -> Json:
         """An open issue that an operator can accept."""
-        for issue in self.client.send("GET", "/v1/issues?limit=100")["issues"]:
-            if issue["code"] == "net_sale_differs":
-                return issue
-        raise Failed("no order differs from the ERP")
+        query = {"limit": 100}
+        while True:
+            page = self.client.send("GET", f"/v1/issues?{urlencode(query)}")
+            for issue in page["issues"]:
+                if issue["code"] == "net_sale_differs":
+                    return issue
+
+            if not page.get("nextCursor"):
+                raise Failed("no order differs from the ERP")
+            query["cursor"] = page["nextCursor"]
