@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use actix_web::HttpResponse;
 use diesel::dsl::sql;
 use diesel::prelude::*;
-use diesel::sql_types::{Nullable, Text};
+use diesel::sql_types::{Bool, Nullable, Text};
 use ledger::DocumentKind;
 use ledger::comparison::Comparison;
 use model::money::{exact, sum};
@@ -19,6 +19,7 @@ use order_service::on_db;
 use order_service::orders::rows::order::{self, OrderRow};
 use order_service::problem::Problem;
 use rust_decimal::Decimal;
+use serde_json::Value;
 
 use super::criteria::{Criteria, FILTERS};
 use crate::request::DeskContext;
@@ -134,14 +135,30 @@ fn taxes_of_lines(
     let mut sums = HashMap::new();
     let mut next_line_no = 0;
 
+    // If PostgreSQL could count the IDs, it might read the whole table for each batch.
+    let (before, after) = match db {
+        Db::Postgres(_) | Db::Citus(_) => (
+            "order_lines.order_id = ANY (ARRAY(SELECT json_array_elements_text(",
+            "::json)))",
+        ),
+        Db::Sqlite(_) => (
+            "order_lines.order_id IN (SELECT value FROM json_each(",
+            "))",
+        ),
+    };
+
     while let Some(first_id) = ids.first() {
+        let listed: Value = ids.iter().map(OrderId::as_str).collect();
+        let is_listed = sql::<Bool>(before)
+            .bind::<Text, _>(listed.to_string())
+            .sql(after);
         let is_unread = order_lines::order_id
             .ne(first_id)
             .or(order_lines::line_no.ge(next_line_no));
         let mut lines: Vec<(OrderId, i32, String)> = on_db!(&mut *db, |conn| Unprepared(
             order_lines::table
                 .filter(order_lines::tenant_id.eq(tenant_id))
-                .filter(order_lines::order_id.eq_any(&ids))
+                .filter(is_listed)
                 .filter(is_unread)
                 .order((order_lines::order_id, order_lines::line_no))
                 .limit(i64::from(LINES_PER_QUERY) + 1)
