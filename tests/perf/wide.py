@@ -1,16 +1,17 @@
 """`make bench ONLY=wide`: times the API's routes, the desk and the commands at two sizes, on both databases.
 
 The run fails if ten times the data makes an operation on one order or page more than twice as slow, or one on all
-rows more than twelve times as slow. At the larger size, slow operations are timed only once, and again if that
-timing is beyond the limit. Desk pages are found by following links. Routes and commands that no step calls are listed,
-so that a new one is noticed.
+rows more than twelve times as slow. The two sizes alternate, one operation at a time. Slow operations are timed only
+once, and again if that timing is beyond the limit. Desk pages are found by following links. Routes and commands that no
+step calls are listed, so that a new one is noticed.
 """
 
 import argparse
 import json
 import re
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 
@@ -20,7 +21,7 @@ import wide_data
 from fixtures import PROGRAM, TENANT, Postgres, Service
 from wide_commands import Commands
 from wide_desk import Desk
-from wide_timer import NUMBERS, REPEATS, Timer, days_ago
+from wide_timer import NUMBERS, REPEATS, Timer, Turns, days_ago
 
 ORDERS = 5_000
 # The smaller size has so many orders for each one that has gone through the service.
@@ -171,24 +172,42 @@ def beyond_limit(small: Timer, large: Timer) -> set[str]:
     return {name for name in before.keys() & after.keys() if after[name] > limit(name)}
 
 
-def measure(service: Service, sql: Sql, is_sqlite: bool, copy_of: Copy, orders: int) -> list[Timer]:
-    """The times with so many orders, and with ten times as many."""
+def fill(service: Service, sql: Sql, is_sqlite: bool, originals: int, orders: int) -> None:
+    """Starts the service, and gives it a year of orders."""
     service.key = service.run(*f"key add --tenant {TENANT} --client all --scopes {SCOPES}".split())
     service.run(*f"erp set --tenant {TENANT} --kind sandbox".split())
     service.run(*f"mail set --tenant {TENANT} --kind sandbox".split())
-    service.serve()
+    wide_data.Year(service.serve(), sql, is_sqlite, originals).grow(orders)
 
-    year, small, large = wide_data.Year(service, sql, is_sqlite, orders // COPIES), Timer(service), Timer(service)
-    year.grow(orders)
-    for _ in range(CONFIRMATIONS):
-        everything(small, copy_of)
 
-    year.grow(10 * orders)
-    everything(large, copy_of)
-    for _ in range(CONFIRMATIONS - 1):
-        if any(len(large.milliseconds[name]) < CONFIRMATIONS for name in beyond_limit(small, large)):
-            everything(large, copy_of)
-    return [small, large]
+def measure(postgres: Postgres | None, program: Path, orders: int) -> list[Timer]:
+    """The times with so many orders, and with ten times as many. Without `postgres`, it uses SQLite."""
+    turns, timers, copies = Turns(), [], []
+
+    def in_turns(timer: Timer, copy_of: Copy) -> None:
+        with turns:
+            everything(timer, copy_of)
+
+    # A service ends with the thread that started it, so the threads last for all rounds.
+    with ThreadPoolExecutor() as threads, ExitStack() as stack:
+        for size in (orders, 10 * orders):
+            if postgres:
+                database = stack.enter_context(postgres.database())
+                service = stack.enter_context(Service(postgres.url(database), program))
+                fill(service, partial(postgres.query, database), False, orders // COPIES, size)
+                copies.append(partial(cloned_database, postgres, database))
+            else:
+                service = stack.enter_context(Service(program=program))
+                fill(service, service.query, True, orders // COPIES, size)
+                copies.append(restored_backup)
+            timers.append(Timer(service, turns))
+
+        small, large = timers
+        for _ in range(CONFIRMATIONS):
+            list(threads.map(in_turns, timers, copies))
+            if all(len(large.milliseconds[name]) >= CONFIRMATIONS for name in beyond_limit(small, large)):
+                break
+    return timers
 
 
 def untimed(program: Path, timed: set[str]) -> list[str]:
@@ -207,12 +226,10 @@ def main() -> None:
     arguments = parser.parse_args()
     orders, program = arguments.orders, (arguments.earlier or PROGRAM).resolve()
 
-    with Service(program=program) as service:
-        results = {"SQLite": measure(service, service.query, True, restored_backup, orders)}
-    with Postgres() as postgres, postgres.database() as database, Service(postgres.url(database), program) as service:
+    results = {"SQLite": measure(None, program, orders)}
+    with Postgres() as postgres:
         machine = report.machine(postgres)
-        sql, copy_of = partial(postgres.query, database), partial(cloned_database, postgres, database)
-        results["PostgreSQL"] = measure(service, sql, False, copy_of, orders)
+        results["PostgreSQL"] = measure(postgres, program, orders)
 
     head = ["operation", "database", f"{orders:,} orders", f"{10 * orders:,} orders", "×"]
     rows, faults = [], set()

@@ -1,8 +1,9 @@
 """The stopwatch of `make bench ONLY=wide`."""
 
 import re
+import threading
 import time
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Callable
 from datetime import date, timedelta
 from functools import partial
@@ -24,15 +25,40 @@ def days_ago(days: int) -> str:
     return str(date.today() - timedelta(days=days))
 
 
-class Timer:
-    """Times operations on one service."""
+class Turns:
+    """Runs one thread at a time. Threads that alternate are affected alike when the machine slows down."""
 
-    def __init__(self, service: Service) -> None:
-        self.service, self.client = service, Client(service)
+    def __init__(self) -> None:
+        self.queue: deque[int] = deque()
+        self.changed = threading.Condition()
+
+    def __enter__(self) -> None:
+        with self.changed:
+            self.queue.append(threading.get_ident())
+            self.changed.wait_for(lambda: self.queue[0] == threading.get_ident())
+
+    def __exit__(self, *_: object) -> None:
+        with self.changed:
+            self.queue.popleft()
+            self.changed.notify_all()
+
+    def give_way(self) -> None:
+        """Lets each waiting thread have its turn."""
+        with self.changed:
+            self.__exit__()
+            self.__enter__()
+
+
+class Timer:
+    """Times operations on one service. Its caller must have a turn."""
+
+    def __init__(self, service: Service, turns: Turns) -> None:
+        self.service, self.client, self.turns = service, Client(service), turns
         self.milliseconds: dict[str, list[float]] = defaultdict(list)
         self.failures: list[str] = []
 
     def timed(self, name: str, operation: Callable[[], Any]) -> Any:
+        self.turns.give_way()
         began = time.perf_counter()
         result = operation()
         self.milliseconds[name].append((time.perf_counter() - began) * 1000)
@@ -48,7 +74,7 @@ class Timer:
 
     def on(self, service: Service) -> "Timer":
         """A timer for another service, which adds to the same results."""
-        other = Timer(service)
+        other = Timer(service, self.turns)
         other.milliseconds, other.failures = self.milliseconds, self.failures
         return other
 
