@@ -182,7 +182,9 @@ def fill(service: Service, sql: Sql, is_sqlite: bool, originals: int, orders: in
 
 def measure(postgres: Postgres | None, program: Path, orders: int) -> list[Timer]:
     """The times with so many orders, and with ten times as many. Without `postgres`, it uses SQLite."""
-    turns, timers, copies = Turns(), [], []
+    turns = Turns()
+    timers: list[Timer] = []
+    copies: list[Copy] = []
 
     def in_turns(timer: Timer, copy_of: Copy) -> None:
         with turns:
