@@ -408,13 +408,16 @@ async fn concurrent_orders_succeed_if_postgres_defaults_to_serializable() {
     );
     let example = Example::start(&database);
 
-    let requests: Vec<_> = (0..200)
-        .map(|number| example.request(&format!("key-{number}"), &order("ABC", 1)))
-        .map(|request| tokio::spawn(send(request)))
-        .collect();
+    // The client opens a wave's connections before it writes to them, and Actix waits only 5 seconds.
+    for wave in 0..5 {
+        let requests: Vec<_> = (0..40)
+            .map(|number| example.request(&format!("key-{wave}-{number}"), &order("ABC", 1)))
+            .map(|request| tokio::spawn(send(request)))
+            .collect();
 
-    for request in requests {
-        request.await.expect("the task does not panic").expect(201);
+        for request in requests {
+            request.await.expect("the task does not panic").expect(201);
+        }
     }
     assert_eq!(database.count("orders"), 200);
 }
