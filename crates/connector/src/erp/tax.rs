@@ -223,7 +223,6 @@ pub struct SingleRate<'a> {
 pub struct TaxResolver<'a> {
     taxes: &'a [Tax],
     country: Option<&'a str>,
-    state: &'a str,
     choices: &'a [Named],
     first_regions: Option<&'a FirstRegions>,
     /// Whether a tax-free sale to a business in the EU must have a tax.
@@ -238,7 +237,6 @@ impl<'a> TaxResolver<'a> {
         TaxResolver {
             taxes,
             country: charged_country(order, None),
-            state: regional::state_of(order),
             choices,
             first_regions: None,
             requires_reason: true,
@@ -878,6 +876,7 @@ mod tests {
             tax(1, "Georgia 4%"),
             tax(2, "4%"),
             Tax::group(3, "Albany".to_owned(), &[tax(1, ""), tax(2, "")]).unwrap(),
+            tax(4, "Albany County 4%"),
         ];
         let sale = |parts: &[(&str, &str)]| {
             let part =
@@ -886,6 +885,7 @@ mod tests {
         };
         let (georgia, hawaii, state) = (("g", "GA"), ("h", "HI"), ("s", "NY"));
         let (albany, syracuse) = ([state, ("a", "Albany")], [state, ("o", "Onondaga")]);
+        let (county, other_county) = (("a", "County tax"), ("o", "County tax"));
 
         for (first, next, in_erp, choices, expected) in [
             (&[georgia][..], &[georgia][..], &[1][..], &[][..], "[1]"),
@@ -893,8 +893,20 @@ mod tests {
             (&[georgia], &[hawaii], &[1, 2], &["US:4=1"], "tax:4@h"),
             (&albany, &albany, &[3], &["US:4+4=3"], "[3]"),
             (&albany, &syracuse, &[3], &["US:4+4=3"], "tax:4@s"),
+            // Two counties can have one label.
+            (&[county], &[county], &[4], &[], "[4]"),
+            (&[county], &[other_county], &[4], &[], "tax:4@o"),
+            (&[county], &[other_county], &[2, 4], &["US:4=4"], "tax:4@o"),
+            (
+                &[state, county],
+                &[state, other_county],
+                &[3],
+                &["US:4+4=3"],
+                "tax:4@s",
+            ),
             // A shop may list one tax for each postcode, and an ERP may have one tax for all regions.
-            (&[georgia], &[("g2", "GA")], &[1], &[], "[1]"),
+            (&[("g", "Georgia")], &[("g2", "Georgia")], &[1], &[], "[1]"),
+            (&[county], &[other_county], &[2], &[], "[2]"),
             (&[georgia], &[hawaii], &[2], &[], "[2]"),
             (&[georgia], &[hawaii], &[1, 2], &["4@h=2"], "[2]"),
         ] {

@@ -163,7 +163,7 @@ fn an_ordinary_month_in_new_york() {
     prove_within(Duration::from_hours(1), Dialect::Postgres, async |world| {
         let mut seller = Seller::in_new_york(&world);
         assert_snapshot!(seller.check_with_shop(), @"
-        shop 'woocommerce/sk': some orders to US would wait: which tax is the shop's 'Local tax' of 4 %? Create one in the ERP, and choose it with --tax '4@woocommerce/sk#3=TAX', or choose one of these: --tax '4@woocommerce/sk#3=4%', --tax '4@woocommerce/sk#3=NY State 4%', --tax '4@woocommerce/sk#3=Albany County 4%'
+        shop 'woocommerce/sk': some orders to US would wait: which tax is the shop's 'Local tax' of 4 %? Create one in the ERP, and choose it with --tax '4@woocommerce/sk#3=TAX', or choose one of these: --tax '4@woocommerce/sk#3=4%', --tax '4@woocommerce/sk#3=NY State 4%', --tax '4@woocommerce/sk#3=Albany County 4%'. If all rates named 'Local tax' are one tax, give it that name in the ERP instead
         shop 'woocommerce/sk': orders are tax-free outside the regions of its rates, and their invoices need a tax of 0 %; run 'erp change' with --tax US:0=TAX for other regions and --tax EXPORT:0=TAX for other countries
         shop 'woocommerce/sk': payments by cheque aren't booked, which is right if they reach Odoo with a bank statement; otherwise run 'erp change' with an option such as --journal cheque=JOURNAL
         ");

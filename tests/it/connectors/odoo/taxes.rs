@@ -302,7 +302,7 @@ async fn the_check_tries_the_rates_and_the_payment_methods_of_a_shop(world: Worl
         .collect();
     assert_snapshot!(of_shop.join("\n"), @"
     shop 'woocommerce/sk': some orders to DE would wait: the ERP has no sales tax of 7 %; create it there
-    shop 'woocommerce/sk': some orders to US would wait: which tax is the shop's 'Tax' of 21 %? Create one in the ERP, and choose it with --tax '21@woocommerce/sk#5=TAX', or choose one of these: --tax '21@woocommerce/sk#5=State 21%', --tax '21@woocommerce/sk#5=County 21%'
+    shop 'woocommerce/sk': some orders to US would wait: which tax is the shop's 'Tax' of 21 %? Create one in the ERP, and choose it with --tax '21@woocommerce/sk#5=TAX', or choose one of these: --tax '21@woocommerce/sk#5=State 21%', --tax '21@woocommerce/sk#5=County 21%'. If all rates named 'Tax' are one tax, give it that name in the ERP instead
     shop 'woocommerce/sk': several regional rates, such as 21@woocommerce/sk#4 and 21@woocommerce/sk#6, would be booked as 'State 21%'; if they're owed to different authorities, run 'erp change' with an option such as --tax '21@woocommerce/sk#6=TAX'
     shop 'woocommerce/sk': payments by bacs aren't booked, which is right if they reach Odoo with a bank statement; otherwise run 'erp change' with an option such as --journal bacs=JOURNAL
     ");
@@ -315,10 +315,10 @@ async fn the_first_order_with_a_regional_rate_decides_what_that_rate_stands_for(
         &world,
         &sales::connection("odoo", "http://127.0.0.1:1", r#"{"database":"shop"}"#),
     );
-    let orders = ["GA", "HI"].map(|region| {
-        let tax = json!({"rate": 4, "rateId": region, "label": "State tax"});
+    let orders = ["albany", "onondaga"].map(|id| {
+        let tax = json!({"rate": 4, "rateId": id, "label": "County tax"});
         let line = json!({"sku": "MUG", "qty": 1, "total": 100, "taxes": [tax]});
-        json!({"customerId": "c", "currency": "USD", "shippingAddress": {"country": "US", "region": region}, "items": [line]})
+        json!({"customerId": "c", "currency": "USD", "shippingAddress": {"country": "US", "region": "NY"}, "items": [line]})
     });
     for (key, order) in ["first", "second"].into_iter().zip(&orders) {
         shop.post("/v1/orders", key, order).await.expect(201);
@@ -330,7 +330,7 @@ async fn the_first_order_with_a_regional_rate_decides_what_that_rate_stands_for(
         .apply(stored.as_str().expect("text"))
         .expect("they are valid");
 
-    let taxes = [Tax::new(1, "Georgia 4%".to_owned(), 4.into(), false)];
+    let taxes = [Tax::new(1, "Albany County 4%".to_owned(), 4.into(), false)];
     let has_tax = orders.map(|order| {
         let json = model::json::parse(order.to_string().as_bytes()).expect("it is JSON");
         let order = Order::parse(&json).expect("it is an order");

@@ -35,33 +35,11 @@ impl<'a> Part<'a> {
             })
         })
     }
-
-    /// The two ways to recognise a regional rate: its id, and its label in the order's state. A shop
-    /// may list one tax once for each postcode, and may call every state's tax "State tax".
-    fn names(&self, state: &str) -> Option<[String; 2]> {
-        let id = self.id?;
-        let label = if self.label.is_empty() {
-            id
-        } else {
-            self.label
-        };
-        Some([id.to_owned(), format!("{state}: {label}")])
-    }
 }
 
-/// The state or province to which an order goes. Empty if it names none.
-pub(super) fn state_of(order: &Order) -> &str {
-    let address = order
-        .shipping_address
-        .as_ref()
-        .or(order.billing_address.as_ref());
-    address
-        .and_then(|address| address.region.as_deref())
-        .unwrap_or_default()
-}
-
-/// For each rate, the regions of the first order that had a regional tax of that rate. The ERP's
-/// "Georgia 4%" is right for as long as 4 % means only one thing in the shop.
+/// For each rate, the ids of the first order that had a regional tax of that rate. The ERP's
+/// "Georgia 4%" is right for as long as 4 % means only one thing in the shop. A label doesn't show
+/// that, because a shop may call the tax of every county "County tax".
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FirstRegions(BTreeMap<String, BTreeSet<String>>);
 
@@ -77,14 +55,11 @@ impl FirstRegions {
 
         for part in order.items.iter().flat_map(Part::all) {
             let rate = part.rate.to_string();
-            if let Some(names) = part.names(state_of(order))
+            if let Some(id) = part.id
                 && room > 0
                 && !self.0.contains_key(&rate)
             {
-                let regions = new.entry(rate).or_default();
-                for name in names {
-                    room = room.saturating_sub(regions.insert(name).into());
-                }
+                room -= usize::from(new.entry(rate).or_default().insert(id.to_owned()));
             }
         }
 
@@ -93,11 +68,11 @@ impl FirstRegions {
         has_new
     }
 
-    fn has_other_than(&self, part: &Part<'_>, state: &str) -> bool {
+    fn has_other_than(&self, part: &Part<'_>) -> bool {
         let first = self.0.get(&part.rate.to_string());
         first
-            .zip(part.names(state))
-            .is_some_and(|(first, names)| !names.iter().any(|name| first.contains(name)))
+            .zip(part.id)
+            .is_some_and(|(first, id)| !first.contains(id))
     }
 }
 
@@ -169,7 +144,7 @@ impl<'a> TaxResolver<'a> {
 
         let is_later = |part: &Part<'_>| {
             self.first_regions
-                .is_some_and(|first| first.has_other_than(part, self.state))
+                .is_some_and(|first| first.has_other_than(part))
         };
 
         // Without any single tax of the rate, only a group can fit, and it's for the first regions.
@@ -236,6 +211,15 @@ impl<'a> TaxResolver<'a> {
         );
         if !options.is_empty() {
             detail = format!("{detail}, or choose one of these: {}", options.join(", "));
+        }
+
+        // A shop may list one tax once for each postcode, and nobody should choose it that often.
+        let label = words(part.label, rate);
+        let is_named_alike = |tax: &&Tax| words(&tax.name, rate) == label;
+        if !label.is_empty() && !with_rates(self.taxes, &[rate]).iter().any(is_named_alike) {
+            detail = format!(
+                "{detail}. If all rates named {tax} are one tax, give it that name in the ERP instead"
+            );
         }
         unmapped(part, detail)
     }
