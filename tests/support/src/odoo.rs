@@ -191,6 +191,14 @@ impl Behaviour for Odoo {
             let version = json!({"jsonrpc": "2.0", "result": {"server_serie": self.version.unwrap_or("19.0")}});
             return http_response(200, JSON, &version.to_string());
         }
+        if let Some(name) = request.path.strip_prefix("/jsonrpc?") {
+            let sent: Value = serde_json::from_str(&request.body).expect("JSON");
+            return http_response(
+                200,
+                JSON,
+                &self.call_by_rpc(name, &sent["params"]["args"]).to_string(),
+            );
+        }
         if request.header("x-odoo-database") != "shop" {
             return http_response(
                 404,
@@ -296,6 +304,9 @@ impl Odoo {
             },
             "check_object_reference" => self.cached_external_id(sent),
             "get_external_id" => Ok(self.external_ids_of(model, sent)),
+            "web_search_read" if model == "account.fiscal.position" => {
+                Ok(json!({"records": revenue::fiscal_positions()}))
+            }
             "web_search_read" => match self.respond_to_poll(model, sent) {
                 Some(response) => Ok(response),
                 None => Ok(self.read_nested(model, &sent["domain"])),
@@ -380,6 +391,29 @@ impl Odoo {
         self.orders.get_mut(id.checked_sub(1)?)
     }
 
+    /// Responds to a JSON-RPC call as to the same call of the JSON-2 API.
+    fn call_by_rpc(&mut self, name: &str, args: &Value) -> Value {
+        if name == "res.users/authenticate" {
+            return json!({"jsonrpc": "2.0", "result": 2});
+        }
+
+        let mut sent = args[6].clone();
+        let first = if name.ends_with("/default_get") {
+            "fields"
+        } else {
+            "ids"
+        };
+        if let Some(value) = args[5].get(0) {
+            sent[first] = value.clone();
+        }
+        match self.call(name, &sent) {
+            Ok(result) => json!({"jsonrpc": "2.0", "result": result}),
+            Err((_, name, message)) => {
+                json!({"jsonrpc": "2.0", "error": {"data": {"name": name, "message": message}}})
+            }
+        }
+    }
+
     fn search(&self, model: &str, domain: &Value) -> Value {
         let product = |id: u32, code: &str| {
             let name = if code == "TEE" { "Tee shirt" } else { code };
@@ -389,7 +423,7 @@ impl Odoo {
         let all = match model {
             "res.partner" => return self.find_customers(&domain[0]),
             "account.payment.term" => json!([{"id": 2}]),
-            "account.fiscal.position" => return revenue::fiscal_positions(domain),
+            "account.fiscal.position" => revenue::fiscal_positions(),
             "account.fiscal.position.account" => revenue::replaced_accounts(self),
             "account.fiscal.position.tax" => return revenue::replaced_taxes(domain),
             "product.product" if self.ties_accounts_to_rates => return revenue::products(domain),

@@ -9,6 +9,7 @@ use model::order::Order;
 use crate::options::Options;
 use crate::session::Session;
 
+pub(crate) mod area;
 pub(crate) mod bundle;
 pub(crate) mod carrier;
 pub(crate) mod catalogue;

@@ -162,22 +162,42 @@ async fn with_its_settings_an_invoice_needs_no_correction() {
 
 #[actix_web::test]
 async fn the_fiscal_position_of_the_country_gives_the_tax_unless_one_is_chosen() {
-    for (taxes, missing_field, expected) in [
-        (json!({}), None, ["23", "5"]),
+    for (taxes, version, expected) in [
+        (json!({}), "19.0", ["23", "5"]),
         // Before Odoo 19, a position keeps its taxes in another way.
-        (json!({}), Some("is_domestic"), ["23", "5"]),
-        (json!({"21": 21}), None, ["21", "4"]),
+        (json!({}), "18.0", ["23", "5"]),
+        (json!({"21": 21}), "19.0", ["21", "4"]),
     ] {
         let odoo = german_odoo();
-        odoo.with(|odoo| odoo.missing_field = missing_field);
-        let gateway = gateway(&odoo, &json!({"taxes": taxes}));
+        let missing_field = (version == "18.0").then_some("is_domestic");
+        odoo.with(|odoo| (odoo.version, odoo.missing_field) = (Some(version), missing_field));
+        let gateway = gateway(&odoo, &json!({"taxes": taxes, "login": "service"}));
         export(&*gateway, &order("NL", 21)).await;
 
         let sales = orders(&odoo);
         let sent = &sales[0]["sent"][0];
         let found = ["order_line/tax_ids/.id", "fiscal_position_id/.id"].map(|name| &sent[name]);
-        assert_eq!(json!(found), json!(expected), "{taxes} {missing_field:?}");
+        assert_eq!(json!(found), json!(expected), "{taxes} {version}");
+
+        let pairs = odoo.requests("/jsonrpc?account.fiscal.position.tax/search_read");
+        assert_eq!(pairs, usize::from(version == "18.0"));
     }
+}
+
+#[actix_web::test]
+async fn one_request_reads_the_fiscal_positions_for_all_destinations() {
+    let odoo = german_odoo();
+    let gateway = gateway(&odoo, &json!({}));
+
+    for (reference, country, rate) in [("web/1", "CH", 0), ("web/2", "NL", 21), ("web/3", "DE", 19)]
+    {
+        let export = delivery(MessageType::OrderCreated, reference, &order(country, rate));
+        gateway.send(&export).await.expect("it is exported");
+    }
+
+    let requests = ["web_search_read", "search_read", "fields_get"]
+        .map(|method| odoo.requests(&format!("account.fiscal.position/{method}")));
+    assert_eq!(requests, [1, 0, 0]);
 }
 
 /// The different remedies for the misplaced revenue of the only draft.

@@ -41,7 +41,7 @@ const TAXES: [(u32, &str, u32, &str, Option<u32>); 11] = [
 struct Chart(Odoo);
 
 impl Chart {
-    fn positions(domain: &Value) -> Value {
+    fn positions() -> Value {
         let all = [
             (1, &["FR"][..], false, &[14, 15, 16, 30][..]),
             (2, &["MC"], false, &[14, 15, 16, 30]),
@@ -49,20 +49,17 @@ impl Chart {
             (4, &["CY"], false, &[35]),
             (5, &[], false, &[33, 34]),
         ];
-        let matches = |countries: &[&str]| match domain[0].as_str() {
-            Some("|") => countries.is_empty() || countries.iter().any(|one| domain[2][2] == *one),
-            _ => domain[0].is_null() || countries == ["FR"],
+        let position = |(id, countries, needs_vat, taxes): (u32, &[&str], bool, &[u32])| {
+            let countries: Vec<Value> = countries
+                .iter()
+                .map(|code| json!({"id": id, "code": code}))
+                .collect();
+            json!({"id": id, "sequence": id, "auto_apply": true, "vat_required": needs_vat, "tax_ids": taxes,
+                "is_domestic": id == 1, "country_id": countries.first().filter(|_| countries.len() == 1),
+                "country_group_id": (countries.len() > 1).then(|| json!({"id": id, "country_ids": countries}))})
         };
-
-        let found = all
-            .into_iter()
-            .filter(|(_, countries, ..)| matches(countries));
-        found
-            .map(|(id, countries, needs_vat, taxes)| {
-                json!({"id": id, "auto_apply": true, "vat_required": needs_vat, "tax_ids": taxes, "is_domestic": id == 1,
-                    "country_id": (countries.len() == 1).then_some(id), "country_group_id": (countries.len() > 1).then_some(id)})
-            })
-            .collect()
+        // Only the sequence says which one Odoo tries first.
+        json!({"records": all.into_iter().rev().map(position).collect::<Value>()})
     }
 
     fn products(domain: &Value) -> Value {
@@ -100,7 +97,7 @@ impl Behaviour for Chart {
                         "original_tax_ids": Vec::from_iter(replaced)})
                 })
                 .into(),
-            "account.fiscal.position/search_read" => Self::positions(&sent["domain"]),
+            "account.fiscal.position/web_search_read" => Self::positions(),
             "product.product/search_read" => Self::products(&sent["domain"]),
             "res.company/search_read" => {
                 json!([{"id": 1, "currency_id": [126, "EUR"], "country_code": "FR", "account_sale_tax_id": 14}])

@@ -34,28 +34,17 @@ const PRODUCTS: [(u32, &str, u32); 4] = [
     (11, "SHIP7", REDUCED),
 ];
 
-/// Of a domain, only the country counts.
-pub(super) fn fiscal_positions(domain: &Value) -> Value {
+pub(super) fn fiscal_positions() -> Value {
     let position = |id: u32, name: &str, country: &str, taxes: &[u32]| {
-        json!({"id": id, "name": name, "country_id.code": country, "tax_ids": taxes,
-        "country_id": if country.is_empty() { json!(false) } else { json!([id, country]) }, "auto_apply": !country.is_empty()})
+        json!({"id": id, "name": name, "tax_ids": taxes, "auto_apply": !country.is_empty(),
+        "country_id": if country.is_empty() { json!(false) } else { json!({"id": id, "code": country}) }})
     };
 
-    let matches = |position: &Value| {
-        let country = &position["country_id.code"];
-        match domain[0].as_str() {
-            Some("|") => country == "" || *country == domain[2][2],
-            _ => domain[0].is_null() || *country == domain[0][2],
-        }
-    };
-    [
+    json!([
         position(ABROAD, "Abroad", "", &[18, 19]),
         position(DOMESTIC, "Domestic", "DE", &[]),
         position(NETHERLANDS, "OSS B2C Netherlands", "NL", &[DUTCH_TAX]),
-    ]
-    .into_iter()
-    .filter(matches)
-    .collect()
+    ])
 }
 
 /// The taxes of positions, as Odoo 17 and 18 keep them.

@@ -29,7 +29,9 @@ const MASTER_DATA: &[&str] = &[
 pub(super) fn is_cacheable(model: &str, method: &str) -> bool {
     match method {
         "context_get" | "default_get" | "fields_get" | "has_access" => true,
-        "get_external_id" | "read" | "search_read" => MASTER_DATA.contains(&model),
+        "get_external_id" | "read" | "search_read" | "web_search_read" => {
+            MASTER_DATA.contains(&model)
+        }
         _ => false,
     }
 }

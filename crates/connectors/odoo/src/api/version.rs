@@ -252,17 +252,29 @@ impl Api {
     /// Whether a tax names those that it replaces, as it does since Odoo 19. Before that, a fiscal
     /// position has pairs of a tax and its replacement.
     pub(crate) async fn links_taxes(&self) -> Result<bool, Failure> {
-        Ok(self.field(FISCAL_POSITION, "is_domestic").await?.is_some())
+        let has_own_taxes =
+            |dialect: &Dialect| dialect.field(FISCAL_POSITION, "tax_ids") == Some("tax_ids");
+        Ok(self
+            .login()
+            .await?
+            .is_none_or(|login| has_own_taxes(&login.dialect)))
     }
 
-    /// All fiscal positions, in Odoo's order, each with its taxes.
+    /// Whether a group of countries can leave out some of their states, as it can since Odoo 19.
+    pub(crate) async fn excludes_states(&self) -> Result<bool, Failure> {
+        Ok(self.login().await?.is_none())
+    }
+
+    /// All fiscal positions, each with these nested fields and its taxes.
     pub(crate) async fn positions_with_taxes(
         &self,
-        fields: &[&str],
+        mut fields: Value,
     ) -> Result<Vec<(Json, PositionTaxes)>, Failure> {
         if self.links_taxes().await? {
-            let fields = [fields, &["tax_ids", "is_domestic"]].concat();
-            let positions = self.search(FISCAL_POSITION, json!([]), &fields).await?;
+            (fields["tax_ids"], fields["is_domestic"]) = (json!({}), json!({}));
+            let positions = self
+                .search_nested(FISCAL_POSITION, json!([]), fields)
+                .await?;
             let with_taxes = |position: Json| {
                 let taxes = id_list(&position, "tax_ids").into_iter();
                 (position, taxes.map(|tax| (tax, None)).collect())
@@ -270,7 +282,9 @@ impl Api {
             return Ok(positions.into_iter().map(with_taxes).collect());
         }
 
-        let positions = self.search(FISCAL_POSITION, json!([]), fields).await?;
+        let positions = self
+            .search_nested(FISCAL_POSITION, json!([]), fields)
+            .await?;
         let of_positions = json!([["position_id", "in", ids(&positions)]]);
         let fields = ["position_id", "tax_dest_id", "tax_src_id"];
         let pairs = self.search(TAX_PAIR, of_positions, &fields).await?;

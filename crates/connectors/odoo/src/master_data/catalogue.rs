@@ -12,7 +12,8 @@ use model::json::Json;
 use model::order::{Address, Order};
 use serde_json::{Value, json};
 
-use super::fiscal_position::{Place, Position, Positions};
+use super::area::Place;
+use super::fiscal_position::{Position, Positions};
 use super::{company, locale};
 use crate::api::Api;
 use crate::options::Options;
@@ -106,7 +107,7 @@ impl Catalogue {
         };
 
         if let Some(place) = place.cloned().or(home.map(Place::in_country)) {
-            catalogue.at_destination = catalogue.positions.at(&session.api, &place).await?;
+            catalogue.at_destination = catalogue.positions.at(&place);
         }
 
         let is_for_all_consumers = |position: &&Position| {

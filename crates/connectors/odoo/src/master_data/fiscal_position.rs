@@ -13,15 +13,14 @@ use connector::erp::tax::{self, Tax};
 use connector::erp::value;
 use connector::outcome::shortened;
 use ledger::tax::country;
-use model::json::Json;
 use model::order::Order;
 use serde_json::json;
 
+use super::area::{Area, Place};
 use super::catalogue::Catalogue;
 use super::line_taxes::LineTaxes;
 use super::{company, products};
-use crate::api::Api;
-use crate::record::{id_list, ids, is_set, linked_id};
+use crate::record::{decimal, is_set, linked_id};
 use crate::session::Session;
 
 pub(crate) const FISCAL_POSITION: &str = "account.fiscal.position";
@@ -40,10 +39,7 @@ pub(crate) struct Position {
     pub(super) replacements: Vec<(i64, i64)>,
     /// The id of its country, if it's for a single one.
     pub(crate) country: Option<i64>,
-    has_country_group: bool,
-    has_states: bool,
-    /// The first and the last of the postcodes that it's limited to.
-    postcodes: Option<(String, String)>,
+    area: Area,
     /// Whether its country is the company's own.
     is_of_home: bool,
     /// Whether it's the one that Odoo takes for the company's own, as it does since version 19. It
@@ -59,39 +55,14 @@ pub(crate) struct Position {
 impl Position {
     /// Whether it's only for a part of a country.
     pub(crate) fn is_local(&self) -> bool {
-        self.has_states || self.postcodes.is_some()
+        !self.area.states.is_empty() || self.area.postcodes.is_some()
     }
 
     fn has_criteria(&self) -> bool {
-        self.country.is_some() || self.has_country_group || self.is_local() || self.needs_vat_number
-    }
-}
-
-/// An address, as far as it decides about the fiscal position.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Place {
-    /// The code of its country.
-    pub(crate) country: String,
-    /// The id of its state.
-    pub(crate) state: Option<i64>,
-    pub(crate) postcode: Option<String>,
-}
-
-impl Place {
-    pub(crate) fn in_country(country: &str) -> Place {
-        Place {
-            country: country.to_owned(),
-            ..Place::default()
-        }
-    }
-
-    /// Reads a contact that has the fields `country_code`, `state_id` and `zip`.
-    pub(crate) fn of_contact(contact: &Json) -> Option<Place> {
-        Some(Place {
-            country: contact.text("country_code")?.to_owned(),
-            state: linked_id(contact, "state_id"),
-            postcode: contact.text("zip").map(str::to_owned),
-        })
+        self.country.is_some()
+            || self.area.group.is_some()
+            || self.is_local()
+            || self.needs_vat_number
     }
 }
 
@@ -105,30 +76,22 @@ impl Positions {
         let company = company::read(session).await?;
         let standard_tax = linked_id(&company, "account_sale_tax_id");
 
-        let mut of_home = Vec::new();
-        if let Some(home) = company.text("country_code") {
-            let domain = json!([["country_id.code", "=", home]]);
-            of_home = ids(&api.search(FISCAL_POSITION, domain, &["id"]).await?);
-        }
+        let home = company.text("country_code");
 
-        let fields = [
-            "name",
-            "country_id",
-            "country_group_id",
-            "state_ids",
-            "zip_from",
-            "zip_to",
-            "auto_apply",
-            "vat_required",
-        ];
-        let found = api.positions_with_taxes(&fields).await?;
+        let mut fields = Area::fields(api).await?;
+        for field in ["name", "sequence", "auto_apply", "vat_required"] {
+            fields[field] = json!({});
+        }
+        let mut found = api.positions_with_taxes(fields).await?;
+        found.sort_by_key(|(record, _)| decimal(record, "sequence"));
+
         let positions = found.into_iter().filter_map(|(record, pairs)| {
             let id = value::id(&record, &["id"])?;
             let taxes: Vec<i64> = pairs.iter().map(|(tax, _)| *tax).collect();
-            let is_of_home = of_home.contains(&id);
+            let area = Area::read(&record);
+            let is_of_home = home.is_some() && area.country.as_deref() == home;
             let is_automatic = is_set(&record, "auto_apply");
             let has_standard_tax = standard_tax.is_some_and(|tax| taxes.contains(&tax));
-            let postcode = |field| record.text(field).map(str::to_owned);
 
             Some(Position {
                 id,
@@ -139,9 +102,7 @@ impl Positions {
                     .filter_map(|(tax, replaced)| Some((tax, replaced?)))
                     .collect(),
                 country: linked_id(&record, "country_id"),
-                has_country_group: linked_id(&record, "country_group_id").is_some(),
-                has_states: !id_list(&record, "state_ids").is_empty(),
-                postcodes: postcode("zip_from").zip(postcode("zip_to")),
+                area,
                 is_of_home,
                 is_of_company: is_set(&record, "is_domestic"),
                 is_domestic: has_standard_tax || (is_of_home && is_automatic),
@@ -153,35 +114,9 @@ impl Positions {
     }
 
     /// Those whose criteria a place meets, apart from the VAT number.
-    pub(crate) async fn at(&self, api: &Api, place: &Place) -> Result<Positions, Failure> {
-        let state = Vec::from_iter(place.state);
-        let mut of_group = vec![json!(["country_ids.code", "=", place.country])];
-        if place.state.is_some() && api.links_taxes().await? {
-            of_group.push(json!(["exclude_state_ids", "not in", state]));
-        }
-
-        let domain = json!([
-            "|",
-            ["country_id", "=", false],
-            ["country_id.code", "=", place.country],
-            "|",
-            ["country_group_id", "=", false],
-            ["country_group_id", "any", of_group],
-            "|",
-            ["state_ids", "=", false],
-            ["state_ids", "in", state],
-        ]);
-        let matching = ids(&api.search(FISCAL_POSITION, domain, &["id"]).await?);
-
-        // Odoo compares postcodes as text.
-        let has_postcode = |(first, last): &(String, String)| {
-            let postcode = place.postcode.as_ref();
-            postcode.is_some_and(|postcode| (first..=last).contains(&postcode))
-        };
-        let covering = self.iter().filter(|position| {
-            matching.contains(&position.id) && position.postcodes.as_ref().is_none_or(has_postcode)
-        });
-        Ok(Positions(covering.cloned().collect()))
+    pub(crate) fn at(&self, place: &Place) -> Positions {
+        let covering = self.iter().filter(|position| position.area.covers(place));
+        Positions(covering.cloned().collect())
     }
 
     /// Of the positions [at](Positions::at) a place, the one that Odoo applies by itself.

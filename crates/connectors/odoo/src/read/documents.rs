@@ -20,7 +20,7 @@ use super::external_ids::ExternalIds;
 use super::head::{self, SaleHead, erp_id};
 use super::{details, mails, taxes};
 use crate::external_id::ExternalId;
-use crate::master_data::fiscal_position::Place;
+use crate::master_data::area::Place;
 use crate::options::Options;
 use crate::record::{Price, booking_day, figure, ids, is_set, linked_id, number_of, state};
 use crate::revenue::{Account, Remedy, Revenue, RevenueProduct, tax_fields};

@@ -42,12 +42,12 @@ pub(super) async fn check(
     let mut rules = AccountRules::fetch(session).await?;
     let mut suspects = Vec::new();
     for draft in drafts {
-        let (mut exempt, mut unfit) = exemptions(session, &rules, draft).await?;
+        let (mut exempt, mut unfit) = exemptions(session.options, &rules, draft);
         if unfit.is_some() {
             // Staff may just have changed a fiscal position.
             let fresh = session.fresh();
             let rules = AccountRules::fetch(&fresh).await?;
-            (exempt, unfit) = exemptions(&fresh, &rules, draft).await?;
+            (exempt, unfit) = exemptions(session.options, &rules, draft);
         }
 
         let findings = DraftFindings {
@@ -136,24 +136,20 @@ fn has_unclear_position(draft: &OdooDocument, positions: &Positions) -> bool {
 }
 
 /// A draft's [`exempt_supply`] and its [`unfit_exemption`].
-async fn exemptions(
-    session: &Session<'_>,
+fn exemptions(
+    options: &Options,
     rules: &AccountRules<'_>,
     draft: &OdooDocument,
-) -> Result<(Option<ExemptSupply>, Option<String>), Failure> {
-    let mut at_destination = None;
-    if let Some(place) = &draft.destination
-        && !session.options.seller_charges_no_tax
-        && exempt_rows(draft).next().is_some()
-    {
-        at_destination = Some(rules.positions.at(&session.api, place).await?);
-    }
+) -> (Option<ExemptSupply>, Option<String>) {
+    let place = draft.destination.as_ref();
+    let place = place.filter(|_| !options.seller_charges_no_tax);
+    let at_destination = place.map(|place| rules.positions.at(place));
     let at_destination = at_destination.as_ref();
 
-    Ok((
-        exempt_supply(draft, &rules.positions, at_destination, session.options),
+    (
+        exempt_supply(draft, &rules.positions, at_destination, options),
         at_destination.and_then(|there| unfit_exemption(draft, rules, there)),
-    ))
+    )
 }
 
 /// The rows whose tax is one of 0 %.

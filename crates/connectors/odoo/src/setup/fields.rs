@@ -14,7 +14,8 @@ const REQUIRED: Fields = &[
     ("account.account", "account_type code tax_ids"),
     (
         "account.fiscal.position",
-        "auto_apply country_group_id country_id name state_ids tax_ids vat_required zip_from zip_to",
+        "auto_apply country_group_id country_id name sequence state_ids tax_ids vat_required \
+         zip_from zip_to",
     ),
     (
         "account.fiscal.position.account",
