@@ -30,8 +30,9 @@ FIRST_NAMES = ["Anna", "Ben", "Chloé", "Dávid", "Emma", "Finn", "Greta", "Hugo
 SYLLABLES = ["ber", "ko", "lin", "mar", "no", "ová", "sch", "son", "ta", "vák", "wei", "ž"]
 COUNTRIES = ["DE"] * 6 + ["AT", "FR", "NL", "SK"]
 METHODS = ["card"] * 6 + ["paypal"] * 3 + ["bacs"]
-# What the sandbox's staff do with an order. Without a value, it stays open.
-STAFF = ["ship"] * 90 + [None] * 7 + ["cancel"] * 2 + ["overcharge"]
+# What the sandbox's staff do with an order. Without a value, it stays open. Enough orders differ to fill the second
+# page of their list at both sizes.
+STAFF = ["ship"] * 88 + [None] * 7 + ["cancel"] * 2 + ["overcharge"] * 3
 
 
 class Failed(Exception):
