@@ -223,6 +223,7 @@ pub struct SingleRate<'a> {
 pub struct TaxResolver<'a> {
     taxes: &'a [Tax],
     country: Option<&'a str>,
+    state: Option<String>,
     choices: &'a [Named],
     first_regions: Option<&'a FirstRegions>,
     /// Whether a tax-free sale to a business in the EU must have a tax.
@@ -237,6 +238,7 @@ impl<'a> TaxResolver<'a> {
         TaxResolver {
             taxes,
             country: charged_country(order, None),
+            state: regional::state_of(order),
             choices,
             first_regions: None,
             requires_reason: true,
@@ -904,8 +906,7 @@ mod tests {
                 &["US:4+4=3"],
                 "tax:4@s",
             ),
-            // A shop may list one tax for each postcode, and an ERP may have one tax for all regions.
-            (&[("g", "Georgia")], &[("g2", "Georgia")], &[1], &[], "[1]"),
+            // An ERP may have one tax for all regions.
             (&[county], &[other_county], &[2], &[], "[2]"),
             (&[georgia], &[hawaii], &[2], &[], "[2]"),
             (&[georgia], &[hawaii], &[1, 2], &["4@h=2"], "[2]"),
@@ -915,13 +916,75 @@ mod tests {
             let (first, next, choices) = (sale(first), sale(next), named(choices));
 
             let mut regions = FirstRegions::default();
-            assert!(regions.note(&first) && !regions.note(&next));
+            assert!(regions.note(&first) && !regions.note(&first));
+            regions.note(&next);
             let resolver = TaxResolver::new(&next, &taxes, &choices).after(&regions);
             assert_eq!(
                 outcome(&resolver, &next),
                 expected,
                 "{in_erp:?} {choices:?}"
             );
+        }
+    }
+
+    /// An order to a state such as `US-NY`, with one regional tax of 4 %.
+    fn sale_in(place: &str, id: &str, label: &str) -> Order {
+        let (country, state) = place.split_once('-').unwrap();
+        let mut sale = order(country, &json!([{"rate": 4, "rateId": id, "label": label}]));
+        let address = sale.shipping_address.as_mut().unwrap();
+        address.region = (!state.is_empty()).then(|| state.to_owned());
+        sale
+    }
+
+    #[test]
+    fn a_tax_that_is_named_like_a_label_serves_one_state_unless_it_is_federal() {
+        let county = "Washington County";
+        for (label, first, next, id, choices, expected) in [
+            (county, "US-NY", "US-OH", "b", &[][..], "tax:4@b"),
+            (county, "US-NY", "US-OH", "b", &["US:4=1"], "tax:4@b"),
+            (county, "US-NY", "US-OH", "b", &["4@b=2"], "[2]"),
+            (county, "US-", "US-", "b", &[], "tax:4@b"),
+            ("PST", "CA-BC", "CA-MB", "b", &[], "tax:4@b"),
+            // A rate for another postcode, and an order that a visitor collects.
+            (county, "US-NY", "US-ny", "b", &[], "[1]"),
+            (county, "US-NY", "US-OH", "a", &[], "[1]"),
+            ("GST", "CA-BC", "CA-MB", "b", &[], "[1]"),
+            ("HST", "CA-NB", "CA-PE", "b", &[], "[1]"),
+            ("IGST", "IN-KA", "IN-MH", "b", &[], "[1]"),
+        ] {
+            let taxes = [(1, format!("{label} 4%")), (2, "Other 4%".to_owned())]
+                .map(|(id, name)| Tax::new(id, name, 4.into(), false));
+            let sales = [sale_in(first, "a", label), sale_in(next, id, label)];
+            let choices = named(choices);
+
+            let mut regions = FirstRegions::default();
+            for sale in &sales {
+                regions.note(sale);
+            }
+            let found = sales.each_ref().map(|sale| {
+                let resolver = TaxResolver::new(sale, &taxes, &choices);
+                outcome(&resolver.after(&regions), sale)
+            });
+            assert_eq!(found, ["[1]", expected], "{label}: {first}, {next}");
+        }
+    }
+
+    #[test]
+    fn a_region_that_there_is_no_room_to_note_is_asked_about() {
+        let mut regions = FirstRegions::default();
+        let noted = (0..5_000)
+            .map(|id| sale_in("US-NY", &id.to_string(), &format!("District D{id}")))
+            .take_while(|sale| regions.note(sale))
+            .count();
+        assert_eq!(noted, 1_000);
+
+        let taxes = [(1, "District D7"), (2, "Erie County")]
+            .map(|(id, name)| Tax::new(id, name.to_owned(), 4.into(), false));
+        for (id, label, expected) in [("7", "District D7", "[1]"), ("e", "Erie County", "tax:4@e")]
+        {
+            let sale = sale_in("US-NY", id, label);
+            let resolver = TaxResolver::new(&sale, &taxes, &[]).after(&regions);
+            assert_eq!(outcome(&resolver, &sale), expected);
         }
     }
 

@@ -42,6 +42,7 @@ pub(super) fn charged(rates: &[Json], channel: &str) -> Vec<ChargedTaxes> {
 
         ChargedTaxes {
             country: text(rate, "country").map(String::from),
+            region: text(rate, "state").map(String::from),
             taxes: of_line.map(|rate| tax(rate, channel)).collect(),
         }
     };

@@ -83,7 +83,7 @@ impl<'a> Seller<'a> {
             order[address]["state"] = json!(state);
         }
 
-        let tax_line = |(id, label, _): &Rate| json!({"rate_id": id, "rate_percent": 4, "label": label, "rate_code": format!("US-NY-{}-1", label.to_uppercase())});
+        let tax_line = |(id, label, _): &Rate| json!({"rate_id": id, "rate_percent": 4, "label": label, "rate_code": format!("US-{state}-{}-1", label.to_uppercase())});
         let tax = |(id, ..): &Rate| json!({"id": id, "total": "4.00"});
         let mut line = MUG.line(1);
         (line["subtotal"], line["total"]) = (json!("100.00"), json!("100.00"));
@@ -127,6 +127,21 @@ impl<'a> Seller<'a> {
         self.deliver().await;
         assert_eq!(self.booked(), paid_with("NY State 4%"));
         self.shop.expect_agreement();
+    }
+
+    /// Wyoming has an Albany County too.
+    async fn sell_to_namesake(&mut self) {
+        self.order_with(("US", "WY"), &[(4, ALBANY.1, None)]).await;
+        let advice = self.shop.advice().await;
+        assert!(advice.contains("'Albany County' of 4 %"), "{advice}");
+
+        let tax = json!({"name": "Wyoming 4%", "amount": 4});
+        let tax = self.shop.tenant.create("account.tax", &tax);
+        self.options.push(format!("--tax=4@woocommerce/sk#4={tax}"));
+        self.check();
+        self.shop.retry().await;
+        self.deliver().await;
+        assert_eq!(self.booked(), paid_with("Wyoming 4%"));
     }
 
     /// The issue asks for the tax that is still missing, and names an order that waits for it.
@@ -204,6 +219,7 @@ fn an_ordinary_month_in_new_york() {
             ]
         );
 
+        seller.sell_to_namesake().await;
         seller.edit_order_without_ids().await;
         seller.sell_tax_free().await;
         assert_eq!(world.count("issues WHERE state = 'open'"), 0);

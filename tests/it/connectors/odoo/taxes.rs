@@ -88,7 +88,7 @@ impl Behaviour for Chart {
 
     fn execute(&mut self, request: &Request) -> String {
         let sent: Value = serde_json::from_str(&request.body).unwrap_or_default();
-        let rate = |id: u32, place: [&str; 2], rate: &str, name: &str| json!({"id": id, "country": place[0], "state": place[1], "rate": rate, "name": name, "priority": id});
+        let rate = |id: u32, place: [&str; 2], rate: &str, name: &str| json!({"id": id, "country": place[0], "state": place[1], "rate": rate, "name": name, "priority": 1});
 
         let response = match Self::name(request).as_str() {
             "account.tax/search_read" => TAXES
@@ -110,7 +110,7 @@ impl Behaviour for Chart {
             "taxes" => json!([
                 rate(1, ["", ""], "19.0000", "TVA"), rate(2, ["DE", ""], "7.0000", "USt"), rate(3, ["CH", ""], "0.0000", "None"),
                 rate(4, ["US", "NY"], "21.0000", "State"), rate(5, ["US", "NJ"], "21.0000", "Tax"),
-                rate(6, ["US", "PA"], "21.0000", "State"),
+                rate(6, ["US", "PA"], "21.0000", "State"), rate(7, ["US", "NY"], "21.0000", "State"),
             ]),
             "payment_gateways" => json!([
                 {"id": "card", "enabled": true}, {"id": "bacs", "enabled": true}, {"id": "cod", "enabled": false},
@@ -300,7 +300,8 @@ async fn the_check_tries_the_rates_and_the_payment_methods_of_a_shop(world: Worl
     assert_snapshot!(of_shop.join("\n"), @"
     shop 'woocommerce/sk': some orders to DE would wait: the ERP has no sales tax of 7 %; create it there
     shop 'woocommerce/sk': some orders to US would wait: which tax is the shop's 'Tax' of 21 %? Create one in the ERP, and choose it with --tax '21@woocommerce/sk#5=TAX', or choose one of these: --tax '21@woocommerce/sk#5=State 21%', --tax '21@woocommerce/sk#5=County 21%'. If all rates named 'Tax' are one tax, give it that name in the ERP instead
-    shop 'woocommerce/sk': several regional rates, such as 21@woocommerce/sk#4 and 21@woocommerce/sk#6, would be booked as 'State 21%'; if they're owed to different authorities, run 'erp change' with an option such as --tax '21@woocommerce/sk#6=TAX'
+    shop 'woocommerce/sk': some orders to US would wait: which tax is the shop's 'State' of 21 %? Create one in the ERP, and choose it with --tax '21@woocommerce/sk#6=TAX', or choose one of these: --tax '21@woocommerce/sk#6=State 21%', --tax '21@woocommerce/sk#6=County 21%'. That name may stand for another state's tax. If this state has many such rates, rename them in the shop after their tax in the ERP instead
+    shop 'woocommerce/sk': several regional rates, such as 21@woocommerce/sk#4 and 21@woocommerce/sk#7, would be booked as 'State 21%'; if they're owed to different authorities, run 'erp change' with an option such as --tax '21@woocommerce/sk#7=TAX'
     shop 'woocommerce/sk': payments by bacs aren't booked, which is right if they reach Odoo with a bank statement; otherwise run 'erp change' with an option such as --journal bacs=JOURNAL
     ");
 }

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ledger::tax::is_in_eu;
+use ledger::tax::{country, is_in_eu};
 use model::money::exact;
 use model::order::{Order, OrderLine};
 use rust_decimal::Decimal;
@@ -35,31 +35,60 @@ impl<'a> Part<'a> {
             })
         })
     }
+
+    /// The rate with its label, if two states can have that for different taxes: many have a
+    /// Washington County. Canada's GST and HST are federal, and so are the taxes of other countries.
+    fn local_name(&self, country: Option<&str>) -> Option<String> {
+        let label = words(self.label, self.rate);
+        let is_federal = label.iter().any(|word| word == "gst" || word == "hst");
+
+        (matches!(country, Some("US" | "CA")) && !is_federal && !label.is_empty())
+            .then(|| format!("{} {}", self.rate, label.join(" ")))
+    }
 }
 
-/// For each rate, the ids of the first order that had a regional tax of that rate. The ERP's
-/// "Georgia 4%" is right for as long as 4 % means only one thing in the shop. A label doesn't show
-/// that, because a shop may call the tax of every county "County tax".
+/// The state or province to which an order goes, such as `US-NY`.
+pub(super) fn state_of(order: &Order) -> Option<String> {
+    let addresses = [&order.shipping_address, &order.billing_address];
+    let address = addresses.into_iter().flatten().next()?;
+    let region = address.region.as_deref().filter(|name| !name.is_empty())?;
+    Some(format!("{}-{region}", country(order)?).to_uppercase())
+}
+
+/// What a rate stands for, and what a rate with a label does: whatever had it first.
+///
+/// A rate has the ids of its first order. The ERP's "Georgia 4%" is right for as long as 4 % means
+/// only one thing in the shop. A label doesn't show that, because a shop may call the tax of every
+/// county "County tax".
+///
+/// A rate with a label also has that order's state, because a shop may list one tax for each
+/// postcode.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FirstRegions(BTreeMap<String, BTreeSet<String>>);
 
 impl FirstRegions {
     /// Every connection's settings hold them, and a shop can send any number of rates.
-    const MAX: usize = 1_000;
+    const MAX: usize = 2_000;
 
-    /// Adds the rates that this order is the first to have. Returns whether there are any.
-    pub(crate) fn note(&mut self, order: &Order) -> bool {
+    /// Adds the rates and names that this order is the first to have. Returns whether there are any.
+    pub fn note(&mut self, order: &Order) -> bool {
         let mut new = BTreeMap::<String, BTreeSet<String>>::new();
-        let known: usize = self.0.values().map(BTreeSet::len).sum();
-        let mut room = FirstRegions::MAX.saturating_sub(known);
+        let mut room = self.room();
+        let mut add = |key: &str, region: &str| {
+            if room > 0 && !self.0.contains_key(key) {
+                let regions = new.entry(key.to_owned()).or_default();
+                room -= usize::from(regions.insert(region.to_owned()));
+            }
+        };
 
+        let state = state_of(order);
         for part in order.items.iter().flat_map(Part::all) {
-            let rate = part.rate.to_string();
-            if let Some(id) = part.id
-                && room > 0
-                && !self.0.contains_key(&rate)
-            {
-                room -= usize::from(new.entry(rate).or_default().insert(id.to_owned()));
+            let Some(id) = part.id else { continue };
+            add(&part.rate.to_string(), id);
+            if let Some(name) = part.local_name(country(order)) {
+                for region in [Some(id), state.as_deref()].into_iter().flatten() {
+                    add(&name, region);
+                }
             }
         }
 
@@ -68,11 +97,16 @@ impl FirstRegions {
         has_new
     }
 
-    fn has_other_than(&self, part: &Part<'_>) -> bool {
-        let first = self.0.get(&part.rate.to_string());
-        first
-            .zip(part.id)
-            .is_some_and(|(first, id)| !first.contains(id))
+    fn room(&self) -> usize {
+        FirstRegions::MAX.saturating_sub(self.0.values().map(BTreeSet::len).sum())
+    }
+
+    /// Whether a rate or a name stands for none of these regions. Without room, nobody can tell.
+    fn is_of_other(&self, key: &str, regions: &[Option<&str>]) -> bool {
+        match self.0.get(key) {
+            Some(first) => !regions.iter().flatten().any(|one| first.contains(*one)),
+            None => self.room() == 0,
+        }
     }
 }
 
@@ -143,8 +177,9 @@ impl<'a> TaxResolver<'a> {
         }
 
         let is_later = |part: &Part<'_>| {
-            self.first_regions
-                .is_some_and(|first| first.has_other_than(part))
+            let is_of_other =
+                |first: &FirstRegions| first.is_of_other(&part.rate.to_string(), &[part.id]);
+            part.id.is_some() && self.first_regions.is_some_and(is_of_other)
         };
 
         // Without any single tax of the rate, only a group can fit, and it's for the first regions.
@@ -186,9 +221,17 @@ impl<'a> TaxResolver<'a> {
             !label.is_empty() && words(&tax.name, part.rate) == label && !is_taken(tax)
         });
         match named_alike[..] {
-            [only] => Ok(only),
+            [only] if !self.is_name_of_other_state(part) => Ok(only),
             _ => Err(self.ask(part, &[])),
         }
+    }
+
+    /// The id counts as well as the state, because a collected order is taxed where the shop is.
+    fn is_name_of_other_state(&self, part: &Part<'_>) -> bool {
+        let regions = [part.id, self.state.as_deref()];
+        self.first_regions
+            .zip(part.local_name(self.country))
+            .is_some_and(|(first, name)| first.is_of_other(&name, &regions))
     }
 
     /// Offers the taxes of a part's rate, except those that its line has `taken`.
@@ -216,7 +259,12 @@ impl<'a> TaxResolver<'a> {
         // A shop may list one tax once for each postcode, and nobody should choose it that often.
         let label = words(part.label, rate);
         let is_named_alike = |tax: &&Tax| words(&tax.name, rate) == label;
-        if !label.is_empty() && !with_rates(self.taxes, &[rate]).iter().any(is_named_alike) {
+        if self.is_name_of_other_state(part) {
+            detail = format!(
+                "{detail}. That name may stand for another state's tax. If this state has many such \
+                 rates, rename them in the shop after their tax in the ERP instead"
+            );
+        } else if !label.is_empty() && !with_rates(self.taxes, &[rate]).iter().any(is_named_alike) {
             detail = format!(
                 "{detail}. If all rates named {tax} are one tax, give it that name in the ERP instead"
             );

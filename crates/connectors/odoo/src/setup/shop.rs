@@ -52,6 +52,7 @@ async fn open_rates(
     let mut catalogues = BTreeMap::new();
     let mut by_tax: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut advice = Vec::new();
+    let mut options = session.options.clone();
 
     for charged in all {
         let country = charged.country.as_deref().or(home);
@@ -67,13 +68,15 @@ async fn open_rates(
             Entry::Vacant(new) => new.insert(Catalogue::for_order(session, &order).await?),
         };
 
-        if let Some(why) = why_open(&order, catalogue, session.options) {
+        // As if the rates were ordered in turn, because only the first one gets a tax by its percentage.
+        options.sales.first_regions.note(&order);
+        if let Some(why) = why_open(&order, catalogue, &options) {
             let place = country.map_or_default(|country| format!(" to {country}"));
             let line = format!("some orders{place} would wait: {why}");
             if !advice.contains(&line) {
                 advice.push(line);
             }
-        } else if let Some((key, tax)) = unchosen_regional(&order, catalogue, session.options) {
+        } else if let Some((key, tax)) = unchosen_regional(&order, catalogue, &options) {
             by_tax.entry(tax).or_default().push(key);
         }
     }
@@ -131,7 +134,8 @@ fn why_open(order: &Order, catalogue: &Catalogue, options: &Options) -> Option<F
 /// An order with one line that has these taxes. `None` if the country's code isn't valid.
 fn sample_order(charged: &ChargedTaxes, country: Option<&str>) -> Option<Order> {
     let order = json!({
-        "customerId": "check", "currency": "EUR", "shippingAddress": {"country": country},
+        "customerId": "check", "currency": "EUR",
+        "shippingAddress": {"country": country, "region": charged.region},
         "items": [{"name": "Goods", "qty": 1}],
     });
     let order = model::json::parse(order.to_string().as_bytes()).ok()?;
