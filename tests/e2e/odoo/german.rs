@@ -219,7 +219,7 @@ impl<'a> Shop<'a> {
         let id = dead[0]["operation_id"].as_str().expect("an id");
 
         let path = format!("/v1/operations/{id}/retry");
-        let answer = self.operator().post(&path, "retry", &json!({})).await;
+        let answer = self.operator().post(&path, id, &json!({})).await;
         answer.expect(200);
         self.run_workers().await;
     }
