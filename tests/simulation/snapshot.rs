@@ -73,6 +73,7 @@ fn set_price(line: &mut OrderLine, euros: i64, product: Product) {
         category: None,
         rate_id: None,
         label: None,
+        region: None,
     }];
 }
 

@@ -155,6 +155,8 @@ crate::body! {
         rate_id: Option<Text<1, 200>>,
         /// The shop's name for the tax with this `rateId`, such as `Albany County`.
         label: Option<Name>,
+        /// The state or province in which the tax with this `rateId` is owed, such as `NY`.
+        region: Option<Name>,
     }
 
     /// An option that the customer chose for a line.

@@ -223,7 +223,6 @@ pub struct SingleRate<'a> {
 pub struct TaxResolver<'a> {
     taxes: &'a [Tax],
     country: Option<&'a str>,
-    state: Option<String>,
     choices: &'a [Named],
     first_regions: Option<&'a FirstRegions>,
     /// Whether a tax-free sale to a business in the EU must have a tax.
@@ -238,7 +237,6 @@ impl<'a> TaxResolver<'a> {
         TaxResolver {
             taxes,
             country: charged_country(order, None),
-            state: regional::state_of(order),
             choices,
             first_regions: None,
             requires_reason: true,
@@ -927,12 +925,12 @@ mod tests {
         }
     }
 
-    /// An order to a state such as `US-NY`, with one regional tax of 4 %.
+    /// An order to Texas with one regional tax of 4 %, which is owed in a state such as `US-NY`.
     fn sale_in(place: &str, id: &str, label: &str) -> Order {
         let (country, state) = place.split_once('-').unwrap();
-        let mut sale = order(country, &json!([{"rate": 4, "rateId": id, "label": label}]));
-        let address = sale.shipping_address.as_mut().unwrap();
-        address.region = (!state.is_empty()).then(|| state.to_owned());
+        let tax = json!({"rate": 4, "rateId": id, "label": label, "region": state});
+        let mut sale = order(country, &json!([tax]));
+        sale.shipping_address.as_mut().unwrap().region = Some("TX".to_owned());
         sale
     }
 
@@ -945,9 +943,9 @@ mod tests {
             (county, "US-NY", "US-OH", "b", &["4@b=2"], "[2]"),
             (county, "US-", "US-", "b", &[], "tax:4@b"),
             ("PST", "CA-BC", "CA-MB", "b", &[], "tax:4@b"),
-            // A rate for another postcode, and an order that a visitor collects.
+            // A rate for another postcode, and the same rate of a shop that names no state.
             (county, "US-NY", "US-ny", "b", &[], "[1]"),
-            (county, "US-NY", "US-OH", "a", &[], "[1]"),
+            (county, "US-", "US-", "a", &[], "[1]"),
             ("GST", "CA-BC", "CA-MB", "b", &[], "[1]"),
             ("HST", "CA-NB", "CA-PE", "b", &[], "[1]"),
             ("IGST", "IN-KA", "IN-MH", "b", &[], "[1]"),
@@ -970,13 +968,45 @@ mod tests {
     }
 
     #[test]
+    fn an_order_that_a_foreign_visitor_collects_takes_a_name_for_the_shops_state() {
+        let county = "Washington County";
+        let taxes = [(1, county), (2, "Other 4%")]
+            .map(|(id, name)| Tax::new(id, name.to_owned(), 4.into(), false));
+        let collected = json!({
+            "customerId": "c", "currency": "USD", "billingAddress": {"country": "GB"},
+            "extensions": {"shop": {"collected": true, "taxCountry": "US"}},
+            "items": [{
+                "name": "Mug", "qty": 1,
+                "taxes": [{"rate": 4, "rateId": "a", "label": county, "region": "NY"}],
+            }],
+        });
+        let collected = model::json::parse(collected.to_string().as_bytes()).unwrap();
+
+        let mut regions = FirstRegions::default();
+        regions.note(&Order::read(&collected).unwrap());
+        let without_address = Order {
+            shipping_address: None,
+            ..sale_in("US-VT", "d", county)
+        };
+        for (sale, expected) in [
+            (sale_in("US-OH", "b", county), "tax:4@b"),
+            (sale_in("US-NY", "c", county), "[1]"),
+            (without_address, "tax:4@d"),
+        ] {
+            regions.note(&sale);
+            let resolver = TaxResolver::new(&sale, &taxes, &[]).after(&regions);
+            assert_eq!(outcome(&resolver, &sale), expected);
+        }
+    }
+
+    #[test]
     fn a_region_that_there_is_no_room_to_note_is_asked_about() {
         let mut regions = FirstRegions::default();
         let noted = (0..5_000)
             .map(|id| sale_in("US-NY", &id.to_string(), &format!("District D{id}")))
             .take_while(|sale| regions.note(sale))
             .count();
-        assert_eq!(noted, 1_000);
+        assert_eq!(noted, 1_999);
 
         let taxes = [(1, "District D7"), (2, "Erie County")]
             .map(|(id, name)| Tax::new(id, name.to_owned(), 4.into(), false));

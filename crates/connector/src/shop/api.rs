@@ -137,8 +137,6 @@ pub struct Checkout {
 pub struct ChargedTaxes {
     /// Where they're charged. `None` stands for all countries.
     pub country: Option<String>,
-    /// The state or province. `None` stands for the whole country.
-    pub region: Option<String>,
     /// A rate of the shop, after those that apply to its whole region.
     pub taxes: Vec<Tax>,
 }

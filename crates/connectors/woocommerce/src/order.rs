@@ -138,10 +138,13 @@ fn item(line: &Line, shop: &Json, channel: &str) -> Value {
         let mut fields = json!({ "rate": tax.rate.map(|rate| rate.to_string()), "amount": tax.amount.to_string() });
         let alike = line.taxes.iter().filter(|other| other.rate == tax.rate);
         if let Some(id) = &tax.id
-            && let Some(label) = tax_rates::regional_label(shop, id, alike.count() > 1)
+            && let Some((label, state)) = tax_rates::regional(shop, id, alike.count() > 1)
         {
             fields["rateId"] = tax_rates::rate_id(channel, id).into();
             fields["label"] = label.into();
+            if let Some(state) = state {
+                fields["region"] = state.into();
+            }
         }
         fields
     };

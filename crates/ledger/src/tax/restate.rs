@@ -116,6 +116,7 @@ pub fn restated(mut order: Order) -> Order {
                 category: None,
                 rate_id: None,
                 label: None,
+                region: None,
             });
         }
         if line.taxes.iter().all(is_zero)
@@ -132,6 +133,7 @@ pub fn restated(mut order: Order) -> Order {
                 category,
                 rate_id: None,
                 label: None,
+                region: None,
             }];
         }
     }

@@ -21,6 +21,8 @@ type Rate = (u32, &'static str, Option<&'static str>);
 const STATE: Rate = (1, "NY State", None);
 const ALBANY: Rate = (2, "Albany County", Some("ALBANY"));
 const SYRACUSE: Rate = (3, "Local tax", Some("SYRACUSE"));
+/// The only rate outside New York.
+const IN_WYOMING: Rate = (4, ALBANY.1, None);
 
 /// An invoice that is paid, and has this tax. In Odoo 20, the chart's accounts have no numbers.
 fn paid_with(tax: &str) -> String {
@@ -83,7 +85,11 @@ impl<'a> Seller<'a> {
             order[address]["state"] = json!(state);
         }
 
-        let tax_line = |(id, label, _): &Rate| json!({"rate_id": id, "rate_percent": 4, "label": label, "rate_code": format!("US-{state}-{}-1", label.to_uppercase())});
+        let tax_line = |(id, label, _): &Rate| {
+            let owed_in = if *id == IN_WYOMING.0 { "WY" } else { "NY" };
+            let code = format!("US-{owed_in}-{}-1", label.to_uppercase());
+            json!({"rate_id": id, "rate_percent": 4, "label": label, "rate_code": code})
+        };
         let tax = |(id, ..): &Rate| json!({"id": id, "total": "4.00"});
         let mut line = MUG.line(1);
         (line["subtotal"], line["total"]) = (json!("100.00"), json!("100.00"));
@@ -131,7 +137,7 @@ impl<'a> Seller<'a> {
 
     /// Wyoming has an Albany County too.
     async fn sell_to_namesake(&mut self) {
-        self.order_with(("US", "WY"), &[(4, ALBANY.1, None)]).await;
+        self.order_with(("US", "WY"), &[IN_WYOMING]).await;
         let advice = self.shop.advice().await;
         assert!(advice.contains("'Albany County' of 4 %"), "{advice}");
 
@@ -183,10 +189,10 @@ fn an_ordinary_month_in_new_york() {
         shop 'woocommerce/sk': payments by cheque aren't booked, which is right if they reach Odoo with a bank statement; otherwise run 'erp change' with an option such as --journal cheque=JOURNAL
         ");
 
-        // Clothing pays only the county's tax.
+        // Clothing pays only the county's tax. A visitor from Wyoming pays it at the counter.
         seller.shop.is_in_batch = true;
-        for rates in [&[ALBANY][..], &[STATE, ALBANY]] {
-            seller.order_with(("US", "NY"), rates).await;
+        for (state, rates) in [("WY", &[ALBANY][..]), ("NY", &[STATE, ALBANY])] {
+            seller.order_with(("US", state), rates).await;
             seller.deliver().await;
             seller.shop.expect_agreement();
         }

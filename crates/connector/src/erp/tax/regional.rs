@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ledger::tax::{country, is_in_eu};
+use ledger::tax::{charged_country, is_in_eu};
 use model::money::exact;
 use model::order::{Order, OrderLine};
 use rust_decimal::Decimal;
@@ -23,6 +23,7 @@ struct Part<'a> {
     /// `None` unless the tax is regional.
     id: Option<&'a str>,
     label: &'a str,
+    state: Option<&'a str>,
 }
 
 impl<'a> Part<'a> {
@@ -32,6 +33,7 @@ impl<'a> Part<'a> {
                 rate: tax.rate.filter(|rate| !rate.is_zero())?.normalize(),
                 id: tax.rate_id.as_deref(),
                 label: tax.label.as_deref().unwrap_or_default(),
+                state: tax.region.as_deref().filter(|name| !name.is_empty()),
             })
         })
     }
@@ -42,17 +44,16 @@ impl<'a> Part<'a> {
         let label = words(self.label, self.rate);
         let is_federal = label.iter().any(|word| word == "gst" || word == "hst");
 
-        (matches!(country, Some("US" | "CA")) && !is_federal && !label.is_empty())
+        (matches!(country, None | Some("US" | "CA")) && !is_federal && !label.is_empty())
             .then(|| format!("{} {}", self.rate, label.join(" ")))
     }
-}
 
-/// The state or province to which an order goes, such as `US-NY`.
-pub(super) fn state_of(order: &Order) -> Option<String> {
-    let addresses = [&order.shipping_address, &order.billing_address];
-    let address = addresses.into_iter().flatten().next()?;
-    let region = address.region.as_deref().filter(|name| !name.is_empty())?;
-    Some(format!("{}-{region}", country(order)?).to_uppercase())
+    /// Where the tax is owed, which needn't be where the order goes: a collected order is taxed at
+    /// the shop. Without a state, no other id is known to share the place.
+    fn place(&self) -> Option<String> {
+        let state = self.state.map(str::to_uppercase);
+        state.or_else(|| self.id.map(str::to_owned))
+    }
 }
 
 /// What a rate stands for, and what a rate with a label does: whatever had it first.
@@ -61,7 +62,7 @@ pub(super) fn state_of(order: &Order) -> Option<String> {
 /// only one thing in the shop. A label doesn't show that, because a shop may call the tax of every
 /// county "County tax".
 ///
-/// A rate with a label also has that order's state, because a shop may list one tax for each
+/// A rate with a label has the state of that tax instead, because a shop may list one tax for each
 /// postcode.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FirstRegions(BTreeMap<String, BTreeSet<String>>);
@@ -81,14 +82,12 @@ impl FirstRegions {
             }
         };
 
-        let state = state_of(order);
+        let country = charged_country(order, None);
         for part in order.items.iter().flat_map(Part::all) {
             let Some(id) = part.id else { continue };
             add(&part.rate.to_string(), id);
-            if let Some(name) = part.local_name(country(order)) {
-                for region in [Some(id), state.as_deref()].into_iter().flatten() {
-                    add(&name, region);
-                }
+            if let Some((name, place)) = part.local_name(country).zip(part.place()) {
+                add(&name, &place);
             }
         }
 
@@ -101,10 +100,10 @@ impl FirstRegions {
         FirstRegions::MAX.saturating_sub(self.0.values().map(BTreeSet::len).sum())
     }
 
-    /// Whether a rate or a name stands for none of these regions. Without room, nobody can tell.
-    fn is_of_other(&self, key: &str, regions: &[Option<&str>]) -> bool {
+    /// Whether a rate or a name stands only for other regions. Without room, nobody can tell.
+    fn is_of_other(&self, key: &str, region: &str) -> bool {
         match self.0.get(key) {
-            Some(first) => !regions.iter().flatten().any(|one| first.contains(*one)),
+            Some(first) => !first.contains(region),
             None => self.room() == 0,
         }
     }
@@ -177,9 +176,9 @@ impl<'a> TaxResolver<'a> {
         }
 
         let is_later = |part: &Part<'_>| {
-            let is_of_other =
-                |first: &FirstRegions| first.is_of_other(&part.rate.to_string(), &[part.id]);
-            part.id.is_some() && self.first_regions.is_some_and(is_of_other)
+            self.first_regions
+                .zip(part.id)
+                .is_some_and(|(first, id)| first.is_of_other(&part.rate.to_string(), id))
         };
 
         // Without any single tax of the rate, only a group can fit, and it's for the first regions.
@@ -226,12 +225,10 @@ impl<'a> TaxResolver<'a> {
         }
     }
 
-    /// The id counts as well as the state, because a collected order is taxed where the shop is.
     fn is_name_of_other_state(&self, part: &Part<'_>) -> bool {
-        let regions = [part.id, self.state.as_deref()];
         self.first_regions
-            .zip(part.local_name(self.country))
-            .is_some_and(|(first, name)| first.is_of_other(&name, &regions))
+            .zip(part.local_name(self.country).zip(part.place()))
+            .is_some_and(|(first, (name, place))| first.is_of_other(&name, &place))
     }
 
     /// Offers the taxes of a part's rate, except those that its line has `taken`.

@@ -135,7 +135,7 @@ fn why_open(order: &Order, catalogue: &Catalogue, options: &Options) -> Option<F
 fn sample_order(charged: &ChargedTaxes, country: Option<&str>) -> Option<Order> {
     let order = json!({
         "customerId": "check", "currency": "EUR",
-        "shippingAddress": {"country": country, "region": charged.region},
+        "shippingAddress": {"country": country},
         "items": [{"name": "Goods", "qty": 1}],
     });
     let order = model::json::parse(order.to_string().as_bytes()).ok()?;

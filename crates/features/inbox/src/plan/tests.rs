@@ -721,6 +721,7 @@ fn only_a_new_refund_is_sent_with_its_tax() {
             category: None,
             rate_id: None,
             label: None,
+            region: None,
         }];
     };
     let fetched = ShopRefund {
