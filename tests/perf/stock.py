@@ -74,8 +74,12 @@ class Systems:
             return [{"id": 1, "name": "19%", "amount": 19, "price_include": False}]
         if method == "product.product/get_external_id":
             return dict.fromkeys(body["ids"], "")
+        if method.endswith("/web_search_read"):
+            return {"length": 0, "records": []}
         if method != "product.product/search_read":
             return []
+        if body["domain"][0][0] == "stock_move_ids":
+            return [{"id": number} for number in self.figures]
         after = body["domain"][0][2]
         return [
             {"id": number, "default_code": self.products[number]["sku"], "is_storable": True, "outgoing_qty": 0}
