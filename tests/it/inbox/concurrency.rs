@@ -1,7 +1,10 @@
 //! There is no lease, so two processes may work on one event.
 
+use std::pin::pin;
 use std::sync::{Arc, Barrier};
 
+use diesel::connection::SimpleConnection;
+use diesel::{Connection, PgConnection};
 use insta::assert_snapshot;
 use serde_json::json;
 
@@ -11,7 +14,7 @@ use super::poll::{Api, KEY, connect};
 use super::{close_all, codes, orders};
 use support::db_test;
 use support::scripted::Scripted;
-use support::transaction::OpenTransaction;
+use support::transaction::{OpenTransaction, until_waiting};
 use support::woocommerce::{CHANNEL, SECRET, Woo, inbox, work};
 use support::world::{TENANT, World};
 
@@ -40,6 +43,44 @@ async fn two_processes_on_one_backlog_have_one_effect(world: World) {
         ),
         // Without an API, each of the two refunds may be for goods.
         (2, 2, vec!["refunded_goods_open".to_owned(); 2])
+    );
+}
+
+#[db_test(postgres)]
+async fn a_refund_that_commits_while_its_order_is_read_keeps_its_issue(world: World) {
+    let (shop, database) = (Woo::connect(&world), world.database());
+    let patient = || inbox(&world, &[("ORDERS_WAIT_LIMIT", "60s")]);
+    let (stalled, reader) = (patient(), patient());
+    for name in ["05a", "05b"] {
+        shop.send(name).await;
+    }
+    work(&world, &reader).await;
+    shop.send("05c").await;
+
+    // One process gets as far as inserting the refund, and never runs again.
+    let lock = OpenTransaction::begin(database, "LOCK TABLE refunds IN SHARE MODE");
+    let mut inserting = pin!(stalled.process_once());
+    tokio::select! {
+        result = &mut inserting => panic!("it didn't wait for the lock: {result:?}"),
+        () = until_waiting(database, 1) => {}
+    }
+
+    // Locks are granted in order, so the other process reads the order before the refund commits,
+    // and the table of refunds after that.
+    let mut connection = PgConnection::establish(database.url()).expect("the server is up");
+    let barrier = tokio::task::spawn_blocking(move || {
+        connection.batch_execute("BEGIN; LOCK TABLE refunds; COMMIT")
+    });
+    until_waiting(database, 2).await;
+    tokio::join!(work(&world, &reader), async {
+        until_waiting(database, 3).await;
+        lock.roll_back();
+    });
+    barrier.await.unwrap().expect("the lock is granted");
+
+    assert_eq!(
+        (world.count("refunds"), codes(&world)),
+        (1, vec!["refunded_goods_open".to_owned()])
     );
 }
 

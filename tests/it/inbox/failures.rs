@@ -330,6 +330,31 @@ async fn reopening_after_an_interrupted_cancellation_is_an_issue(world: World) {
     }
 }
 
+#[db_test]
+async fn a_refund_keeps_its_issue_if_its_event_fails_afterwards(world: World) {
+    let shop = Woo::connect(&world);
+    send_unpaid(&world, &shop).await;
+    world
+        .database()
+        .execute("CREATE UNIQUE INDEX only_one ON shop_orders (tenant_id)");
+
+    // The order's first snapshot has the refund, so no earlier one shows that it's new.
+    shop.send("05c").await;
+    work(&world, &inbox(&world, &[])).await;
+    assert!(world.count("refunds") == 1 && has_only(&world, "internal_error"));
+
+    recover(&world).await;
+    assert!(world.count("refunds") == 1 && has_only(&world, "refunded_goods_open"));
+
+    // The refund isn't new for the order's next event.
+    world.database().execute("DELETE FROM issues");
+    let mut saved_again = Capture::read("05c").json();
+    saved_again["date_modified_gmt"] = "2026-12-30T08:00:00".into();
+    shop.send_order(&saved_again).await;
+    work(&world, &inbox(&world, &[])).await;
+    assert_eq!(codes(&world), Vec::<String>::new());
+}
+
 #[db_test(either)]
 async fn two_edits_in_a_backlog_trigger_no_poll(world: World) {
     let api = Scripted::<Api>::start();

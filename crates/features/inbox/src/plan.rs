@@ -8,7 +8,6 @@
 //! plans again until only issues are left. Those replace the issues that the inbox had raised for
 //! the order, so an issue ends unless the plan raises it again or *keeps* it.
 
-use std::fmt;
 use std::time::Duration;
 
 use chrono::NaiveDate;
@@ -26,6 +25,7 @@ use order_service::problem::Code;
 
 mod changes;
 mod checkout;
+mod command;
 mod decimals;
 mod deposit;
 mod event;
@@ -44,6 +44,7 @@ mod shipped;
 #[cfg(test)]
 mod tests;
 
+pub use command::InboxCommand;
 pub(crate) use holds::notice_of_wait;
 pub(crate) use refunds::{GATEWAY_CALL, may_be_calling_gateway};
 
@@ -85,6 +86,8 @@ pub struct InboxFacts {
     pub restored_at: Option<Timestamp>,
     /// The database's time.
     pub now: Timestamp,
+    /// The commands that were executed for this event, also by another process or an earlier try.
+    pub executed: Vec<InboxCommand>,
     /// The results of the actions performed for this event so far.
     pub results: ActionResults,
 }
@@ -281,68 +284,6 @@ pub struct CommandRejection {
     pub detail: String,
 }
 
-/// A command that the inbox submits.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum InboxCommand {
-    /// `orders.create`.
-    Create,
-    /// `orders.put` on this version of the order.
-    Replace(i64),
-    /// `payments.create`.
-    Pay,
-    /// `payments.create`, after so many payments were withdrawn.
-    PayAgain(usize),
-    /// `orders.amend` on this version of the order.
-    Amend(i64),
-    /// `orders.cancel`, with [`OurOrder::reopened_version`]. Unlike the current version, that stays
-    /// the same while the ERP declines, so the cancellation is not submitted over and over.
-    Cancel(Option<i64>),
-    /// `orders.reopen`, with [`OurOrder::reopened_version`].
-    Reopen(Option<i64>),
-    /// `orders.fulfil` on this version of the order.
-    Fulfil(i64),
-    /// `orders.hold`, which begins a hold, on this version of the order.
-    Hold(i64),
-    /// `orders.hold`, which ends a hold, on this version of the order.
-    Release(i64),
-    /// `refunds.withdraw` for the shop's refund with this id.
-    WithdrawRefund(String),
-    /// `refunds.create` for the shop's refund with this id.
-    Refund(String),
-    /// `refunds.return` for the refund with this id of ours.
-    ReturnRefund(String),
-}
-
-impl fmt::Display for InboxCommand {
-    /// The command's part of the idempotency key. Frozen: a retry finds its earlier effect by it.
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            InboxCommand::Create => formatter.write_str("create"),
-            InboxCommand::Replace(version) => write!(formatter, "change-{version}"),
-            InboxCommand::Pay => formatter.write_str("paid"),
-            InboxCommand::PayAgain(withdrawn) => write!(formatter, "paid-again-{withdrawn}"),
-            InboxCommand::Amend(version) => write!(formatter, "amend-{version}"),
-            InboxCommand::Cancel(None) => formatter.write_str("cancel"),
-            InboxCommand::Cancel(Some(version)) => write!(formatter, "cancel-{version}"),
-            InboxCommand::Reopen(None) => formatter.write_str("reopen"),
-            InboxCommand::Reopen(Some(version)) => write!(formatter, "reopen-{version}"),
-            InboxCommand::Fulfil(version) => write!(formatter, "fulfil-{version}"),
-            InboxCommand::Hold(version) => write!(formatter, "hold-{version}"),
-            InboxCommand::Release(version) => write!(formatter, "release-{version}"),
-            InboxCommand::WithdrawRefund(id) => write!(formatter, "withdraw-{id}"),
-            InboxCommand::Refund(id) => write!(formatter, "refund-{id}"),
-            InboxCommand::ReturnRefund(id) => write!(formatter, "return-{id}"),
-        }
-    }
-}
-
-/// Whether this is the idempotency key of an [`InboxCommand::Release`]: `shop:17:release-3:1`.
-#[must_use]
-pub fn is_key_of_release(key: &str) -> bool {
-    let command = key.rsplit(':').nth(1);
-    command.is_some_and(|command| command.starts_with("release-"))
-}
-
 /// Something to do about an order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(
@@ -460,15 +401,16 @@ impl<'a> InboxPlanner<'a> {
         })
     }
 
-    /// Whether a matching command was already submitted for this event, accepted or not.
+    /// Whether a matching command was already submitted for this event: by this try, accepted or
+    /// not, or by any other try that executed it.
     fn has_submitted(&self, is_match: impl Fn(&InboxCommand) -> bool) -> bool {
         let submitted = &self.facts.results.commands;
         submitted.iter().any(|(command, _)| is_match(command))
+            || self.facts.executed.iter().any(is_match)
     }
 
     /// Whether our order was imported with this event, or while the event was waiting.
     fn is_just_imported(&self, ours: &OurOrder) -> bool {
-        // A process may have died after it submitted the command.
         let arrived_before_import =
             self.facts.event.kind.brings_snapshot() && self.facts.received_at <= ours.created_at;
 

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 
 use connector::erp::{Content, MessageType};
 use diesel::prelude::*;
+use inbox::plan::InboxCommand;
 use model::json;
 use model::order::diff::{self, OrderChange};
 use order_service::db::schema::{operations, outbox};
@@ -63,10 +64,11 @@ pub fn read(
                 && message.kind == Kind::Erp(MessageType::OrderReleased)
         });
 
+        let is_release = matches!(InboxCommand::of_key(&key), Some(InboxCommand::Release(_)));
+
         if response_status == 201 {
             effects.insert(operation_id, Effect::Created);
-        } else if command == "orders.hold" && (has_released || inbox::plan::is_key_of_release(&key))
-        {
+        } else if command == "orders.hold" && (has_released || is_release) {
             effects.insert(operation_id, Effect::Resumed);
         }
     }

@@ -465,7 +465,6 @@ impl InboxPlanner<'_> {
             return true;
         }
 
-        // Compare the snapshots too, because a process may have died after it submitted the change.
         let current = &self.facts.current;
         let Some(previous) = &self.facts.previous else {
             return false;

@@ -199,9 +199,9 @@ impl InboxPlanner<'_> {
         }
     }
 
-    /// Whether this event has recorded the shop's refund with this id, and it came without lines.
+    /// Whether this event has recorded or brought the shop's refund with this id, and it came
+    /// without lines.
     fn is_new_without_lines(&self, id: &String, entry: &RefundEntry) -> bool {
-        // A process may have died after it submitted the refund.
         let previous = self.facts.previous.as_ref();
         let is_new = self.has_submitted(|command| *command == InboxCommand::Refund(id.clone()))
             || (self.facts.current.refund_ids.contains(id)

@@ -455,6 +455,7 @@ fn changes() {
         ("made by hand", exported().then().closed(C::OrderChanged), ""),
         ("and edited again", exported().then().total(27).closed(C::OrderChanged), "amend-1"),
         ("and reverted", exported().then().total(20).closed(C::OrderChanged), "!change_reverted"),
+        ("amended by an earlier try", exported().then().total(20).closed(C::OrderChanged).with(|facts| facts.executed = vec![InboxCommand::Amend(1)]), ""),
         ("reverted in time", exported().then().total(20).open(C::OrderChanged), ""),
         ("an edit with a cancellation that failed", exported().then().open(C::OrderReopened), "amend-1"),
         ("a correction stays", corrected(2), ""),

@@ -217,29 +217,29 @@ impl EventJob<'_> {
         is_newer: bool,
         facts: &mut InboxFacts,
     ) -> Result<bool, DbError> {
-        let key = key.clone();
+        let (key, event) = (key.clone(), self.event.clone());
         let identity = row.identity.clone();
         let loaded = self.inbox.read(self.shop, move |db, _| {
-            let now = db.now()?;
-            let order =
-                order::by_shop_id(db, &key.tenant_id, &key.channel, &key.external_order_id)?;
-            let updated_at = order.as_ref().map(|order| order.updated_at);
-            let ours = order
-                .map(|order| load_our_order(db, &key, order, identity, now))
-                .transpose()?;
-            let issues = issues::of_order(db, &key)?;
+            // There is no lease, so a command may commit between any two of these queries.
+            db.snapshot(|db| {
+                let now = db.now()?;
+                let order =
+                    order::by_shop_id(db, &key.tenant_id, &key.channel, &key.external_order_id)?;
+                let updated_at = order.as_ref().map(|order| order.updated_at);
+                let executed = match &order {
+                    Some(order) => past_commands::of_event(db, &event, &order.order_id)?,
+                    None => Vec::new(),
+                };
+                let ours = order
+                    .map(|order| load_our_order(db, &key, order, identity, now))
+                    .transpose()?;
+                let issues = issues::of_order(db, &key)?;
+                let next = events::first_pending(db, &key)?;
 
-            // The queue is read last. If this event is still the order's next one, no later event
-            // has touched what was read above.
-            Ok((
-                now,
-                ours,
-                updated_at,
-                issues,
-                events::first_pending(db, &key)?,
-            ))
+                Ok((now, ours, updated_at, executed, issues, next))
+            })
         });
-        let (now, ours, updated_at, issues, next) = loaded.await?;
+        let (now, ours, updated_at, executed, issues, next) = loaded.await?;
 
         if facts.previous.is_none()
             && !is_newer
@@ -251,6 +251,7 @@ impl EventJob<'_> {
 
         facts.now = now;
         facts.ours = ours;
+        facts.executed = executed;
         facts.issues = issues;
         Ok(next.as_ref() == Some(&self.event.event_id))
     }

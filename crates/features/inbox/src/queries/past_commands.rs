@@ -2,10 +2,14 @@
 
 use diesel::prelude::*;
 use order_service::connections::shop::OrderKey;
+use order_service::connections::shop::events::Event;
 use order_service::db::schema::operations;
 use order_service::db::{Db, DbError, Timestamp};
+use order_service::id::OrderId;
 use order_service::on_db;
 use order_service::orders::rows::order::OrderRow;
+
+use crate::plan::InboxCommand;
 
 /// When a client other than the shop changed the order, if that is the order's current content.
 /// `commands` are the names of the commands that change orders.
@@ -22,6 +26,26 @@ pub fn corrected_at(
         .select(operations::created_at)
         .first(conn)
         .optional())?)
+}
+
+/// The commands that have changed the order for this event, whichever process submitted them.
+pub fn of_event(
+    db: &mut Db,
+    event: &Event,
+    order_id: &OrderId,
+) -> Result<Vec<InboxCommand>, DbError> {
+    let keys: Vec<String> = on_db!(db, |conn| operations::table
+        .filter(operations::tenant_id.eq(&event.tenant_id))
+        .filter(operations::order_id.eq(order_id))
+        .filter(operations::trace_id.eq(event.trace_id()))
+        .filter(operations::response_status.lt(400))
+        .select(operations::idempotency_key)
+        .load(conn))?;
+
+    Ok(keys
+        .iter()
+        .filter_map(|key| InboxCommand::of_key(key))
+        .collect())
 }
 
 /// Whether a command with this name has changed the order, as far as its key is still retained.
