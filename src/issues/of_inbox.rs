@@ -4,6 +4,7 @@ use connector::shop::Summary;
 use diesel::dsl::exists;
 use diesel::prelude::*;
 
+use super::rechecks::evaluate_again;
 use super::stored::{IssueRow, delete, insert, is_open, rows_of_order, to_json};
 use super::{Issue, IssueCode, IssueState};
 use crate::connections::shop::events::{self, Event, Source};
@@ -17,10 +18,12 @@ use crate::orders::rows::order::OrderRow;
 /// Makes `raised` the issues of the event's order, inside the caller's transaction. It inserts the
 /// new issues, refreshes the open ones, and deletes those that are not raised any more.
 ///
-/// `checked_at` is when the inbox read the order. A later change of the order triggers a recheck.
+/// `known` are the issues that the inbox read with the order, at `checked_at`. A later change of the
+/// order triggers a recheck. So does an issue that was raised since, which stays until then.
 pub fn replace(
     db: &mut Db,
     event: &Event,
+    known: &[(Issue, IssueState)],
     raised: &[Issue],
     summary: &Summary,
     is_imported: bool,
@@ -41,7 +44,8 @@ pub fn replace(
             (IssueState::Closed, Some(_)) => {}
             // The service still relies on the operator's decision, although the cause is gone.
             (IssueState::Closed, None) if row.code.is_permanent() => {}
-            (IssueState::Open | IssueState::Closed, None) => delete(db, row)?,
+            (_, None) if known.iter().any(|(issue, _)| row.is(issue)) => delete(db, row)?,
+            (_, None) => evaluate_again(db, &key, Source::Recheck)?,
         }
     }
 

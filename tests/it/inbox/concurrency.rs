@@ -3,9 +3,14 @@
 use std::pin::pin;
 use std::sync::{Arc, Barrier};
 
+use connector::shop::Summary;
 use diesel::connection::SimpleConnection;
 use diesel::{Connection, PgConnection};
+use inbox::Inbox;
 use insta::assert_snapshot;
+use order_service::connections::shop::events::{Event, Source};
+use order_service::db::Db;
+use order_service::issues;
 use serde_json::json;
 
 use super::out_of_order::at;
@@ -14,9 +19,20 @@ use super::poll::{Api, KEY, connect};
 use super::{close_all, codes, orders};
 use support::db_test;
 use support::scripted::Scripted;
+use support::settings::config;
 use support::transaction::{OpenTransaction, until_waiting};
 use support::woocommerce::{CHANNEL, SECRET, Woo, inbox, work};
 use support::world::{TENANT, World};
+
+/// A process that waits a minute for any lock. PostgreSQL only.
+fn patient_inbox(world: &World) -> Inbox {
+    let url = world.database().url();
+    let url = format!("{url}?connect_timeout=60&options=-c%20lock_timeout%3D60s");
+    inbox(
+        world,
+        &[("DATABASE_URL", &url), ("ORDERS_WAIT_LIMIT", "60s")],
+    )
+}
 
 #[db_test]
 async fn two_processes_on_one_backlog_have_one_effect(world: World) {
@@ -49,8 +65,7 @@ async fn two_processes_on_one_backlog_have_one_effect(world: World) {
 #[db_test(postgres)]
 async fn a_refund_that_commits_while_its_order_is_read_keeps_its_issue(world: World) {
     let (shop, database) = (Woo::connect(&world), world.database());
-    let patient = || inbox(&world, &[("ORDERS_WAIT_LIMIT", "60s")]);
-    let (stalled, reader) = (patient(), patient());
+    let (stalled, reader) = (patient_inbox(&world), patient_inbox(&world));
     for name in ["05a", "05b"] {
         shop.send(name).await;
     }
@@ -82,6 +97,55 @@ async fn a_refund_that_commits_while_its_order_is_read_keeps_its_issue(world: Wo
         (world.count("refunds"), codes(&world)),
         (1, vec!["refunded_goods_open".to_owned()])
     );
+}
+
+#[db_test(postgres)]
+async fn a_cancellation_that_runs_after_its_event_is_taken_back(world: World) {
+    let (shop, other) = (Woo::connect(&world), inbox(&world, &[]));
+    shop.send_order(&at(7, "on-hold", false)).await;
+    work(&world, &other).await;
+    shop.send_order(&at(8, "cancelled", false)).await;
+
+    // One process has planned the cancellation, and waits for its key.
+    let claim = format!(
+        "INSERT INTO claims (tenant_id, client_id, command, idempotency_key, fingerprint, operation_id, created_at) \
+         VALUES ('{TENANT}', '{CHANNEL}', 'orders.cancel', '{CHANNEL}:1001:cancel:1', 'unknown', 'op_1', now())"
+    );
+    let key = OpenTransaction::begin(world.database(), &claim);
+    let late = patient_inbox(&world);
+    tokio::join!(work(&world, &late), async {
+        until_waiting(world.database(), 1).await;
+        shop.send_order(&at(9, "on-hold", false)).await;
+        work(&world, &other).await;
+        assert_eq!(world.count("operations"), 1);
+        key.roll_back();
+    });
+
+    assert_eq!(world.count("operations WHERE command = 'orders.cancel'"), 1);
+    assert_eq!(
+        (json!(orders(&world)), codes(&world)),
+        (json!([["1001", "accepted", "0"]]), Vec::new())
+    );
+}
+
+#[db_test]
+async fn an_issue_that_the_plan_has_not_seen_stays_for_a_recheck(world: World) {
+    Woo::connect(&world).send("05c").await;
+    work(&world, &inbox(&world, &[])).await;
+
+    let mut db = Db::open(&config(world.database().url(), &[]).database).unwrap();
+    let now = db.now().unwrap();
+    let event = Event {
+        external_order_id: Some("30".to_owned()),
+        ..Event::new(TENANT, CHANNEL, Source::Webhook, now)
+    };
+    let stored = issues::of_order(&mut db, &event.order_key().unwrap()).unwrap();
+
+    for (known, issues_left) in [(&[][..], 1), (&stored, 0)] {
+        issues::replace(&mut db, &event, known, &[], &Summary::default(), true, now).unwrap();
+        assert_eq!(world.count("issues"), issues_left);
+        assert_eq!(world.count("inbox_events WHERE due_at IS NOT NULL"), 1);
+    }
 }
 
 #[db_test]

@@ -137,7 +137,10 @@ impl EventJob<'_> {
                 .await
                 .map_err(|error| unavailable(&error))?;
             if !is_still_next {
-                return Ok(());
+                return self
+                    .give_way(key, facts.results)
+                    .await
+                    .map_err(|error| unavailable(&error));
             }
 
             if self.should_wait_for_gateway(&facts) {

@@ -143,9 +143,11 @@ impl<'a> InboxPlanner<'a> {
     /// The shop raises 2 mugs to 3. The amendment is rejected, so an operator changes the sale by
     /// hand. Then the shop goes back to 2. Our order has had 2 all along, but the ERP now has 3.
     fn check_reverted_edit(&mut self, ours: &OurOrder, edit: &ShopEdit) {
-        // If we have just amended our order, that is why the two are equal, and nothing is
+        // If we have just edited our order, that is why the two are equal, and nothing is
         // reverted.
-        if self.has_submitted(|command| matches!(command, InboxCommand::Amend(_))) {
+        if self.has_submitted(|command| {
+            matches!(command, InboxCommand::Amend(_) | InboxCommand::Replace(_))
+        }) {
             return;
         }
 

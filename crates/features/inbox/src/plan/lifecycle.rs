@@ -229,7 +229,7 @@ impl InboxPlanner<'_> {
         }
 
         // Once an issue says that goods left in spite of the refund, it does not become a return.
-        let is_return = was_shipped_by(ours, self.last_refunded_at())
+        let is_return = was_shipped_by(ours, self.last_refunded_at(ours))
             && !self.has_issue(IssueCode::RefundedButShipped);
         if is_return {
             return false;
@@ -276,10 +276,18 @@ impl InboxPlanner<'_> {
 
     /// When the shop made its last refund, at the latest. Without the refunds' dates, this is the
     /// time of the order's last change.
-    fn last_refunded_at(&self) -> Timestamp {
-        let dates = self
-            .fetched_refunds()
-            .filter_map(|refund| refund.refunded_at);
+    fn last_refunded_at(&self, ours: &OurOrder) -> Timestamp {
+        let fetched = self.fetched_refunds().map(|refund| refund.refunded_at);
+
+        // The shop may not respond again after another try has recorded a refund.
+        let recorded = ours.ledger.refunds().iter().map(|entry| &entry.refund);
+        let just_recorded = recorded.filter(|refund| {
+            let id = refund.external_refund_id.as_deref();
+            id.is_some_and(|id| self.has_submitted_refund(id))
+        });
+        let dates = fetched
+            .chain(just_recorded.map(|refund| refund.refunded_at))
+            .flatten();
 
         match dates.max() {
             Some(latest) => latest.min(self.facts.received_at),

@@ -14,7 +14,7 @@ use model::order::{LineKind, Order, OrderLine};
 use order_service::issues::{Issue, IssueCode, NextStep};
 use rust_decimal::Decimal;
 
-use super::{InboxCommand, InboxPlanner, OurOrder};
+use super::{InboxPlanner, OurOrder};
 
 /// The most sums that one search tries.
 const MAX_STEPS: usize = 50_000;
@@ -203,7 +203,7 @@ impl InboxPlanner<'_> {
     /// without lines.
     fn is_new_without_lines(&self, id: &String, entry: &RefundEntry) -> bool {
         let previous = self.facts.previous.as_ref();
-        let is_new = self.has_submitted(|command| *command == InboxCommand::Refund(id.clone()))
+        let is_new = self.has_submitted_refund(id)
             || (self.facts.current.refund_ids.contains(id)
                 && previous.is_some_and(|previous| !previous.refund_ids.contains(id)));
 

@@ -194,6 +194,11 @@ impl<'a> InboxPlanner<'a> {
     /// for its details. Notes the last two cases in `pending`.
     fn classify_refund(&mut self, ours: &OurOrder, id: &str, pending: &mut PendingRefunds) {
         if ours.has_refund(id) {
+            // Another try has recorded it, and the event's issues depend on its lines and date.
+            let needs_details = self.facts.shop.has_api && self.facts.results.refunds.is_none();
+            if needs_details && self.has_submitted_refund(id) {
+                self.add_once(InboxAction::FetchRefunds);
+            }
             return;
         }
 
@@ -221,6 +226,11 @@ impl<'a> InboxPlanner<'a> {
                 self.raise(issue.detail(reason));
             }
         }
+    }
+
+    /// Whether the shop's refund with this id was submitted for this event.
+    pub(super) fn has_submitted_refund(&self, id: &str) -> bool {
+        self.has_submitted(|command| matches!(command, InboxCommand::Refund(other) if other == id))
     }
 
     /// Whether an operator has booked the refund with this subject, or is to do so.

@@ -7,7 +7,7 @@ use connector::shop::Topic;
 use ledger::Fulfilment;
 use order_service::connections::shop::events::{self, Source};
 use order_service::connections::shop::snapshots::{self, ShopOrder};
-use order_service::connections::shop::{OrderKey, shipped};
+use order_service::connections::shop::{OrderKey, Shop, shipped};
 use order_service::db::{self, Db, DbError};
 use order_service::id::TenantId;
 use order_service::idempotency::Retention;
@@ -19,7 +19,7 @@ use order_service::outbox::Kind;
 
 use super::{EventJob, checkout, legacy};
 use crate::erasure;
-use crate::plan::{EventKind, InboxFacts, notice_of_wait};
+use crate::plan::{ActionResults, EventKind, InboxFacts, notice_of_wait};
 use crate::queries::{applied_snapshots, event_queue, shop_poll};
 
 /// How long an event waits after an internal error, unless news about its order arrives.
@@ -96,6 +96,7 @@ impl EventJob<'_> {
                     issues::replace(
                         db,
                         &event,
+                        &facts.issues,
                         &raised,
                         &facts.current.summary,
                         facts.ours.is_some(),
@@ -136,12 +137,25 @@ impl EventJob<'_> {
                     Ok(Some(stored))
                 })?;
 
-                if stored.is_some_and(|stored| should_poll_now(&facts, &stored)) {
+                let Some(stored) = stored else {
+                    return recheck_if_changed(db, &key, &facts.results);
+                };
+                if should_poll_now(&facts, &stored) {
                     shop_poll::poll_after(db, shop, Duration::ZERO)?;
                 }
                 Ok(())
             })
             .await
+    }
+
+    /// Leaves an event that another process has completed.
+    pub(super) async fn give_way(
+        &self,
+        key: OrderKey,
+        results: ActionResults,
+    ) -> Result<(), DbError> {
+        let recheck = move |db: &mut Db, _: &Shop| recheck_if_changed(db, &key, &results);
+        self.inbox.write(self.shop, recheck).await
     }
 
     /// Completes an event that names no order. If the event should have been an order and cannot be
@@ -197,6 +211,16 @@ impl EventJob<'_> {
             })
             .await
     }
+}
+
+/// Queues a recheck if we have changed the order for an event that another process has completed.
+/// That process may have known of a newer snapshot, and decided against the change.
+fn recheck_if_changed(db: &mut Db, key: &OrderKey, results: &ActionResults) -> Result<(), DbError> {
+    let mut rejections = results.commands.iter().map(|(_, rejection)| rejection);
+    if rejections.any(Option::is_none) {
+        issues::recheck(db, key)?;
+    }
+    Ok(())
 }
 
 /// Makes the order's check due if the shop now says something else about its open goods. A request
