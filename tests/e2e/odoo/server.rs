@@ -16,6 +16,7 @@ use super::variable::variable;
 use support::database::Database;
 use support::http1::Message;
 use support::raw::RawConnection;
+use support::wait::until;
 
 /// The Odoo of one test. Its database ends with this value.
 pub struct Odoo {
@@ -113,7 +114,11 @@ impl Odoo {
                  WHERE datname = current_database() AND pid <> pg_backend_pid()",
             ),
         }
-        self.staff("res.users/context_get", &json!({}));
+
+        // Odoo fails a request for each terminated connection that it takes from its pool.
+        until(Duration::from_mins(3), "Odoo answers again", || {
+            self.try_staff("res.users/context_get", &json!({})).is_ok()
+        });
     }
 
     /// Where it listens.
@@ -212,6 +217,11 @@ impl Odoo {
 
     /// A request of the administrator, such as `sale.order/action_cancel`. It must succeed.
     pub fn staff(&self, method: &str, body: &Value) -> Value {
+        self.try_staff(method, body)
+            .unwrap_or_else(|error| panic!("{method}: {error}"))
+    }
+
+    fn try_staff(&self, method: &str, body: &Value) -> Result<Value, String> {
         let key = self.template.made["staff"]
             .as_str()
             .expect("the key is text");
@@ -220,9 +230,11 @@ impl Odoo {
                 "/jsonrpc",
                 "",
                 &older::request(&self.name, key, method, body.clone()),
-            );
-            assert!(response["error"].is_null(), "{method}: {response}");
-            return response["result"].take();
+            )?;
+            if !response["error"].is_null() {
+                return Err(response.to_string());
+            }
+            return Ok(response["result"].take());
         }
         let headers = format!(
             "Authorization: bearer {key}\r\nX-Odoo-Database: {}\r\n",
@@ -231,7 +243,7 @@ impl Odoo {
         self.post(&format!("/json/2/{method}"), &headers, body)
     }
 
-    fn post(&self, path: &str, headers: &str, body: &Value) -> Value {
+    fn post(&self, path: &str, headers: &str, body: &Value) -> Result<Value, String> {
         let body = body.to_string();
         let question = format!(
             "POST {path} HTTP/1.1\r\nHost: localhost\r\n{headers}Content-Type: application/json\r\n\
@@ -241,13 +253,11 @@ impl Odoo {
         let mut connection = RawConnection::open(self.address());
         connection.send(question.as_bytes());
         let answer = connection.response();
-        assert_eq!(
-            answer.status,
-            Some(200),
-            "{path}: {}",
-            String::from_utf8_lossy(&answer.body)
-        );
-        serde_json::from_slice(&answer.body).expect("Odoo answers in JSON")
+        if answer.status != Some(200) {
+            let text = String::from_utf8_lossy(&answer.body);
+            return Err(format!("{:?} {text}", answer.status));
+        }
+        Ok(serde_json::from_slice(&answer.body).expect("Odoo answers in JSON"))
     }
 
     /// The rows of a table, or of a table and a condition, oldest first: each is these columns with
