@@ -279,11 +279,13 @@ impl InboxPlanner<'_> {
     fn last_refunded_at(&self, ours: &OurOrder) -> Timestamp {
         let fetched = self.fetched_refunds().map(|refund| refund.refunded_at);
 
-        // The shop may not respond again after another try has recorded a refund.
+        // The shop may not respond again after another try has recorded the refunds.
+        let listed = &self.facts.current.refund_ids;
+        let are_all_recorded = listed.iter().all(|id| ours.has_refund(id));
         let recorded = ours.ledger.refunds().iter().map(|entry| &entry.refund);
         let just_recorded = recorded.filter(|refund| {
             let id = refund.external_refund_id.as_deref();
-            id.is_some_and(|id| self.has_submitted_refund(id))
+            are_all_recorded && id.is_some_and(|id| self.has_submitted_refund(id))
         });
         let dates = fetched
             .chain(just_recorded.map(|refund| refund.refunded_at))

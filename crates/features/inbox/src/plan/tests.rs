@@ -247,14 +247,15 @@ impl InboxFacts {
         })
     }
 
-    /// Another try of this event has recorded refund 9 of everything, made at this hour.
-    fn refunded_by_other_try(self, hours: i64) -> InboxFacts {
+    /// Another try of this event has recorded refund 9 of this amount, made at this hour.
+    fn refunded_by_other_try(self, amount: u32, hours: i64) -> InboxFacts {
         let refunded_at = order_service::db::rfc3339(at(hours));
-        let body = json!({"orderId": "ord_1", "externalRefundId": "9", "amount": "20", "currency": "EUR", "refundedAt": refunded_at});
+        let body = json!({"orderId": "ord_1", "externalRefundId": "9", "amount": amount.to_string(), "currency": "EUR", "refundedAt": refunded_at});
         let refund =
             Body::parse(&model::json::parse(body.to_string().as_bytes()).unwrap()).unwrap();
         let event = LedgerEvent::Refunded("ref_1".to_owned(), refund);
-        self.fully_refunded()
+        self.stage(Stage::Refunded)
+            .refund("9", amount)
             .with(|facts| facts.executed = vec![InboxCommand::Refund("9".to_owned())])
             .here(|ours| {
                 ours.refunds = vec![("9".to_owned(), true)];
@@ -528,9 +529,10 @@ fn cancellation_and_deletion() {
         ("refunded in full", in_sync().fully_refunded(), "cancel refund-9"),
         ("refunded in full, by hand", in_sync().fully_refunded().refund_issue(C::RefundNotSent, IssueState::Closed), ""),
         ("returned after its shipment", in_sync().fully_refunded().shipped(2), "refund-9"),
-        ("a retry asks for the refund again", in_sync().refunded_by_other_try(4).shipped(3).api(), "FetchRefunds"),
-        ("and else takes the recorded date", in_sync().refunded_by_other_try(2).shipped(3).fetch_failed(), "!refunded_but_shipped"),
-        ("which may make it a return", in_sync().refunded_by_other_try(4).shipped(3).fetch_failed(), ""),
+        ("a retry asks for the refund again", in_sync().refunded_by_other_try(20, 4).shipped(3).api(), "FetchRefunds"),
+        ("and else takes the recorded date", in_sync().refunded_by_other_try(20, 2).shipped(3).fetch_failed(), "!refunded_but_shipped"),
+        ("which may make it a return", in_sync().refunded_by_other_try(20, 4).shipped(3).fetch_failed(), ""),
+        ("as may a refund without a date", in_sync().refunded_by_other_try(15, 2).refund("10", 5).shipped(3).fetch_failed(), "!refund_awaiting_details"),
         ("shipped after its refund", in_sync().fully_refunded().shipped(6), "!refunded_but_shipped refund-9"),
         ("refunded except for a gift card", gift_card, "!refunded_except_gift_card refund-9"),
         ("deleted", in_sync().deleted(), "!order_deleted"),
