@@ -61,6 +61,8 @@ pub struct CommandRequest {
     pub wait: Option<Duration>,
     /// The W3C trace id.
     pub trace_id: String,
+    /// The inbox event that the command is for. Unless that is pending, the result is a 412.
+    pub event_id: Option<String>,
 }
 
 impl Service {
@@ -92,7 +94,7 @@ impl Service {
     ///
     /// # Errors
     /// Problems that are not stored under the key: 401, 403, a malformed body, a missing
-    /// precondition, a command that can't run yet, and database errors. A rejection by the business
+    /// precondition, a command that can't run now, and database errors. A rejection by the business
     /// rules is an [`Outcome`].
     pub async fn submit<C: Command + Clone>(
         &self,
@@ -141,6 +143,7 @@ impl Service {
         let wait = request.wait.unwrap_or(self.wait_limit).min(self.wait_limit);
         let deadline = Instant::now() + wait;
         let trace_id = request.trace_id.clone();
+        let event_id = request.event_id.clone();
 
         // The API key may have been revoked since the caller was authenticated.
         let principal = self.authenticate(&caller.key_hash, &trace_id).await?;
@@ -163,7 +166,8 @@ impl Service {
             deadline,
             retention: self.retention,
         };
-        Ok(Job::new(context, parsed.command, Arc::clone(&self.erps)))
+        let erps = Arc::clone(&self.erps);
+        Ok(Job::new(context, parsed.command, event_id, erps))
     }
 
     /// Waits until no other request in this process holds the key, or its holder has the response.

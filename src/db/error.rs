@@ -32,8 +32,8 @@ pub enum DbError {
     /// The key's earlier claim is past its retention, or was deleted while it was being read.
     #[error("the earlier claim of the idempotency key is being deleted")]
     ClaimStale,
-    /// The command can't run yet. It was rolled back with its claim, so the key is still free.
-    #[error("the command can't run yet: {}", .0.detail)]
+    /// The command can't run now. It was rolled back with its claim, so the key is still free.
+    #[error("the command can't run now: {}", .0.detail)]
     RetryLater(Box<Problem>),
     /// The command rejected the request, and its writes were rolled back with its claim. The
     /// rejection is yet to be stored.

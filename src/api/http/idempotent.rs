@@ -220,6 +220,7 @@ async fn read_payload(http: &HttpRequest, body: Payload) -> Result<CommandReques
         if_none_match: joined_header(http, IF_NONE_MATCH),
         wait: prefer::wait(http.headers()).map(|wait| wait.min(config.wait_limit)),
         trace_id: TraceId::of(http).as_str().to_owned(),
+        event_id: None,
     })
 }
 

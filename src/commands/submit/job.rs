@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use super::ErpCache;
 use crate::commands::{Command, key_expiry};
+use crate::connections::shop::events;
 use crate::db::{Db, DbError, Timestamp};
 use crate::idempotency::response::{CommandError, CommandOutput, Outcome};
 use crate::idempotency::tx::Tx;
 use crate::idempotency::{self, RequestContext, claim};
 use crate::orders::progress;
-use crate::problem::Problem;
+use crate::problem::{Code, Problem};
 use crate::telemetry::trace::{Span, SpanKind, traceparent};
 
 /// How many times a transaction is repeated after it has lost a race with a concurrent one.
@@ -25,6 +26,8 @@ pub(super) struct Job {
     on_rejection: fn(&mut Tx<'_>, &Problem) -> Result<(), DbError>,
     /// The value of [`Tx::already_exists`].
     already_exists: bool,
+    /// The inbox event that must be pending.
+    event_id: Option<String>,
     erps: Arc<ErpCache>,
     parent_span: Option<String>,
 }
@@ -33,6 +36,7 @@ impl Job {
     pub(super) fn new<C: Command + Clone>(
         request: RequestContext,
         command: Result<C, Problem>,
+        event_id: Option<String>,
         erps: Arc<ErpCache>,
     ) -> Job {
         Job {
@@ -40,6 +44,7 @@ impl Job {
             command: command.map(|command| Box::new(command) as Box<dyn AnyCommand>),
             on_rejection: C::on_rejection,
             already_exists: false,
+            event_id,
             erps,
             parent_span: traceparent::current(),
         }
@@ -117,6 +122,10 @@ impl Job {
             already_exists: self.already_exists,
         };
 
+        if let Some(event_id) = &self.event_id {
+            lock_event(&mut tx, event_id)?;
+        }
+
         match &self.command {
             // A command may have written before it rejects the request, so a rejection never
             // commits in the transaction that executed the command.
@@ -137,6 +146,18 @@ impl Job {
             operation_id: self.request.operation_id.clone(),
         }
     }
+}
+
+/// Refuses a command whose event another process has completed, perhaps with a newer snapshot. The
+/// key stays free, because a later event may need the same command.
+fn lock_event(tx: &mut Tx<'_>, event_id: &str) -> Result<(), DbError> {
+    tx.extend_lock_timeout()?;
+    if events::lock_pending(tx.db, &tx.request.tenant_id, event_id)? {
+        return Ok(());
+    }
+
+    let problem = Problem::new(Code::PreconditionFailed, "The event has been processed.");
+    Err(DbError::RetryLater(Box::new(problem)))
 }
 
 /// A [`Command`] of any type.

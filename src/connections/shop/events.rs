@@ -12,7 +12,7 @@ use super::{OrderKey, Shop};
 use crate::db::schema::inbox_events as events;
 use crate::db::{Db, DbError, Timestamp};
 use crate::id::TenantId;
-use crate::{on_db, text_enum};
+use crate::{locked_on_db, on_db, text_enum};
 
 text_enum! {
     /// Where an event came from.
@@ -190,6 +190,17 @@ pub fn first_pending(db: &mut Db, key: &OrderKey) -> Result<Option<String>, DbEr
         .select(events::event_id)
         .first(conn)
         .optional())?)
+}
+
+/// Locks an event until the transaction ends, so that nobody else completes it or executes a command
+/// for it. Call it before locking the order. Returns `false` if the event is not pending any more.
+pub fn lock_pending(db: &mut Db, tenant_id: &TenantId, event_id: &str) -> Result<bool, DbError> {
+    let row = events::table
+        .find((tenant_id, event_id))
+        .filter(events::due_at.is_not_null())
+        .select(events::event_id);
+    let locked: Vec<String> = locked_on_db!(db, row, |conn, rows| rows.load(conn))?;
+    Ok(!locked.is_empty())
 }
 
 /// Marks an event as processed, and keeps it until `forget_at`; `None` deletes it.

@@ -25,13 +25,11 @@ use support::woocommerce::{CHANNEL, SECRET, Woo, inbox, work};
 use support::world::{TENANT, World};
 
 /// A process that waits a minute for any lock. PostgreSQL only.
-fn patient_inbox(world: &World) -> Inbox {
+fn patient_inbox(world: &World, settings: &[(&str, &str)]) -> Inbox {
     let url = world.database().url();
     let url = format!("{url}?connect_timeout=60&options=-c%20lock_timeout%3D60s");
-    inbox(
-        world,
-        &[("DATABASE_URL", &url), ("ORDERS_WAIT_LIMIT", "60s")],
-    )
+    let patience = [("DATABASE_URL", url.as_str()), ("ORDERS_WAIT_LIMIT", "60s")];
+    inbox(world, &[&patience, settings].concat())
 }
 
 #[db_test]
@@ -65,7 +63,7 @@ async fn two_processes_on_one_backlog_have_one_effect(world: World) {
 #[db_test(postgres)]
 async fn a_refund_that_commits_while_its_order_is_read_keeps_its_issue(world: World) {
     let (shop, database) = (Woo::connect(&world), world.database());
-    let (stalled, reader) = (patient_inbox(&world), patient_inbox(&world));
+    let (stalled, reader) = (patient_inbox(&world, &[]), patient_inbox(&world, &[]));
     for name in ["05a", "05b"] {
         shop.send(name).await;
     }
@@ -100,7 +98,7 @@ async fn a_refund_that_commits_while_its_order_is_read_keeps_its_issue(world: Wo
 }
 
 #[db_test(postgres)]
-async fn a_cancellation_that_runs_after_its_event_is_taken_back(world: World) {
+async fn a_command_is_refused_once_its_event_is_completed(world: World) {
     let (shop, other) = (Woo::connect(&world), inbox(&world, &[]));
     shop.send_order(&at(7, "on-hold", false)).await;
     work(&world, &other).await;
@@ -112,7 +110,7 @@ async fn a_cancellation_that_runs_after_its_event_is_taken_back(world: World) {
          VALUES ('{TENANT}', '{CHANNEL}', 'orders.cancel', '{CHANNEL}:1001:cancel:1', 'unknown', 'op_1', now())"
     );
     let key = OpenTransaction::begin(world.database(), &claim);
-    let late = patient_inbox(&world);
+    let late = patient_inbox(&world, &[]);
     tokio::join!(work(&world, &late), async {
         until_waiting(world.database(), 1).await;
         shop.send_order(&at(9, "on-hold", false)).await;
@@ -121,11 +119,42 @@ async fn a_cancellation_that_runs_after_its_event_is_taken_back(world: World) {
         key.roll_back();
     });
 
-    assert_eq!(world.count("operations WHERE command = 'orders.cancel'"), 1);
+    assert_eq!((world.count("operations"), world.count("claims")), (1, 1));
     assert_eq!(
         (json!(orders(&world)), codes(&world)),
         (json!([["1001", "accepted", "0"]]), Vec::new())
     );
+
+    shop.send_order(&at(10, "cancelled", false)).await;
+    work(&world, &late).await;
+    assert_eq!(json!(orders(&world)), json!([["1001", "cancelled", "0"]]));
+}
+
+#[db_test(postgres)]
+async fn a_plan_that_has_missed_a_command_is_made_again(world: World) {
+    let (api, database) = (Scripted::<Api>::start(), world.database());
+    let (shop, stalled) = (connect(&world, &api), patient_inbox(&world, &[SECRET, KEY]));
+    let mut sold = at(7, "on-hold", false);
+    sold["refunds"] = json!([{"id": 9, "total": "-5"}]);
+    api.with(|api| api.refunds = vec![sold["refunds"][0].clone()]);
+    shop.send_order(&sold).await;
+
+    // One process gets as far as inserting the refund, and never runs again.
+    let lock = OpenTransaction::begin(database, "LOCK TABLE refunds IN SHARE MODE");
+    let mut inserting = pin!(stalled.process_once());
+    tokio::select! {
+        result = &mut inserting => panic!("it didn't wait for the lock: {result:?}"),
+        () = until_waiting(database, 1) => {}
+    }
+
+    // The other has no API key, and is about to ask an operator to book the refund again.
+    let other = patient_inbox(&world, &[]);
+    tokio::join!(work(&world, &other), async {
+        until_waiting(database, 2).await;
+        lock.roll_back();
+    });
+
+    assert_eq!((world.count("refunds"), codes(&world)), (1, Vec::new()));
 }
 
 #[db_test]

@@ -8,7 +8,7 @@
 //!
 //! Events aren't leased. Each command's idempotency key is *derived* from the shop's order ID, so
 //! if a process dies or two processes work on the same event, the repeated commands take effect
-//! only once. Only one process can mark the event as processed.
+//! only once. Each command locks its event, and so does the one process that completes it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

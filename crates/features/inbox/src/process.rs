@@ -137,10 +137,7 @@ impl EventJob<'_> {
                 .await
                 .map_err(|error| unavailable(&error))?;
             if !is_still_next {
-                return self
-                    .give_way(key, facts.results)
-                    .await
-                    .map_err(|error| unavailable(&error));
+                return Ok(());
             }
 
             if self.should_wait_for_gateway(&facts) {

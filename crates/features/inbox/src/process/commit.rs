@@ -5,9 +5,9 @@ use std::time::Duration;
 use connector::erp::MessageType;
 use connector::shop::Topic;
 use ledger::Fulfilment;
-use order_service::connections::shop::events::{self, Source};
+use order_service::connections::shop::events::{self, Event, Source};
 use order_service::connections::shop::snapshots::{self, ShopOrder};
-use order_service::connections::shop::{OrderKey, Shop, shipped};
+use order_service::connections::shop::{OrderKey, shipped};
 use order_service::db::{self, Db, DbError};
 use order_service::id::TenantId;
 use order_service::idempotency::Retention;
@@ -19,14 +19,15 @@ use order_service::outbox::Kind;
 
 use super::{EventJob, checkout, legacy};
 use crate::erasure;
-use crate::plan::{ActionResults, EventKind, InboxFacts, notice_of_wait};
-use crate::queries::{applied_snapshots, event_queue, shop_poll};
+use crate::plan::{EventKind, InboxFacts, notice_of_wait};
+use crate::queries::{applied_snapshots, event_queue, past_commands, shop_poll};
 
 /// How long an event waits after an internal error, unless news about its order arrives.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 impl EventJob<'_> {
     /// Marks the event as processed, and stores the snapshot and the issues, in one transaction.
+    /// Does nothing if another process has overtaken the plan.
     pub(super) async fn commit(
         &self,
         key: OrderKey,
@@ -67,6 +68,10 @@ impl EventJob<'_> {
         self.inbox
             .write(self.shop, move |db, shop| {
                 let stored = db.transaction(db::LOCK_WAIT, |db| {
+                    if !lock_if_current(db, &key, &event, &facts)? {
+                        return Ok(None);
+                    }
+
                     let to_review = lock_for_review(db, &key.tenant_id, &facts, &raised)?;
                     let now = db.now()?;
 
@@ -83,15 +88,8 @@ impl EventJob<'_> {
                     };
                     check_goods_again(db, &key.tenant_id, &facts, retention)?;
 
-                    // Another process may have completed the event, and then its result counts.
-                    let next_event_id = events::first_pending(db, &key)?;
-                    if next_event_id.as_ref() != Some(&event.event_id) {
-                        return Ok(None);
-                    }
                     let keep_until = is_kept.then_some(now + ttl);
-                    if !events::complete(db, &event.tenant_id, &event.event_id, keep_until)? {
-                        return Ok(None);
-                    }
+                    events::complete(db, &event.tenant_id, &event.event_id, keep_until)?;
 
                     issues::replace(
                         db,
@@ -137,25 +135,12 @@ impl EventJob<'_> {
                     Ok(Some(stored))
                 })?;
 
-                let Some(stored) = stored else {
-                    return recheck_if_changed(db, &key, &facts.results);
-                };
-                if should_poll_now(&facts, &stored) {
+                if stored.is_some_and(|stored| should_poll_now(&facts, &stored)) {
                     shop_poll::poll_after(db, shop, Duration::ZERO)?;
                 }
                 Ok(())
             })
             .await
-    }
-
-    /// Leaves an event that another process has completed.
-    pub(super) async fn give_way(
-        &self,
-        key: OrderKey,
-        results: ActionResults,
-    ) -> Result<(), DbError> {
-        let recheck = move |db: &mut Db, _: &Shop| recheck_if_changed(db, &key, &results);
-        self.inbox.write(self.shop, recheck).await
     }
 
     /// Completes an event that names no order. If the event should have been an order and cannot be
@@ -213,14 +198,26 @@ impl EventJob<'_> {
     }
 }
 
-/// Queues a recheck if we have changed the order for an event that another process has completed.
-/// That process may have known of a newer snapshot, and decided against the change.
-fn recheck_if_changed(db: &mut Db, key: &OrderKey, results: &ActionResults) -> Result<(), DbError> {
-    let mut rejections = results.commands.iter().map(|(_, rejection)| rejection);
-    if rejections.any(Option::is_none) {
-        issues::recheck(db, key)?;
+/// Locks the event, and returns whether its plan still holds: the event is its order's next one, and
+/// the plan has seen every command that was executed for it. Commands take the same lock.
+fn lock_if_current(
+    db: &mut Db,
+    key: &OrderKey,
+    event: &Event,
+    facts: &InboxFacts,
+) -> Result<bool, DbError> {
+    if !events::lock_pending(db, &event.tenant_id, &event.event_id)?
+        || events::first_pending(db, key)?.as_ref() != Some(&event.event_id)
+    {
+        return Ok(false);
     }
-    Ok(())
+
+    let Some(ours) = &facts.ours else {
+        let imported = order::by_shop_id(db, &key.tenant_id, &key.channel, &key.external_order_id)?;
+        return Ok(imported.is_none());
+    };
+    let executed = past_commands::of_event(db, event, &ours.order_id)?;
+    Ok(executed.len() == facts.executed.len())
 }
 
 /// Makes the order's check due if the shop now says something else about its open goods. A request

@@ -36,6 +36,7 @@ impl EventJob<'_> {
         let request = CommandRequest {
             body: body.into_bytes(),
             trace_id,
+            event_id: Some(self.event.event_id.clone()),
             ..CommandRequest::default()
         };
 
@@ -163,8 +164,8 @@ impl EventJob<'_> {
 }
 
 /// Whether a problem that was not stored as a response is a rejection of the command itself, such
-/// as a missing scope. Any other problem is temporary, and the command is worth a retry.
+/// as a missing scope or a completed event. Any other problem is temporary, and worth a retry.
 fn is_about_the_command(problem: &Problem) -> bool {
     let invites_retry = problem.after_seconds.is_some();
-    !invites_retry && matches!(problem.status(), 400 | 403 | 413 | 422 | 428)
+    !invites_retry && matches!(problem.status(), 400 | 403 | 412 | 413 | 422 | 428)
 }
